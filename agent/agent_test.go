@@ -16,6 +16,7 @@ import (
 	"backhand/agent/config"
 	"backhand/agent/internal/listeners"
 	"backhand/gossip/node"
+	"backhand/proxy"
 )
 
 func TestLoneAgentServesItsOrigin(t *testing.T) {
@@ -353,7 +354,7 @@ func TestControlSocket(t *testing.T) {
 		t.Errorf("the socket has mode %v, %v; want 0660", info.Mode(), err)
 	}
 	f.eventually(func() error {
-		e, err := c.Explain(t.Context(), Question{Target: "/x"})
+		e, err := c.Explain(t.Context(), proxy.Question{Target: "/x"})
 		if err != nil {
 			return err
 		}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"backhand/gossip/finding"
+	"backhand/proxy"
 )
 
 func TestAccessRulesAcrossTwoAgents(t *testing.T) {
@@ -35,7 +36,7 @@ farm = "web"
 		front.wantStatus("/admin/health", 200)
 		front.wantStatus("/admin/export", 403)
 		front.wantFinding(finding.Access.Name, "")
-		if e, err := ExplainFile(front.agent.config.Load(), Question{Target: "/cart"}); err != nil || e.Farm != "web" || fmt.Sprint(e.Chain) != "[byHash client]" {
+		if e, err := ExplainFile(front.agent.config.Load(), proxy.Question{Target: "/cart"}); err != nil || e.Farm != "web" || fmt.Sprint(e.Chain) != "[byHash client]" {
 			c.errorf("/cart goes to %s by %v: %v", e.Farm, e.Chain, err)
 		}
 

@@ -42,14 +42,14 @@ var allowedImports = map[string]string{
 
 	"proxy": "candidacy gossip/node proxy/h1 proxy/internal/h2 proxy/internal/h3 proxy/internal/rfc7239 proxy/internal/socket proxy/internal/urlpath " +
 		"proxy/internal/failure proxy/internal/h2c proxy/internal/headers proxy/internal/hedging proxy/internal/hop proxy/internal/proxyprotocol proxy/internal/urlmap " +
-		"proxy/internal/classify proxy/internal/compression proxy/internal/errorpage proxy/internal/redirectloop proxy/internal/handshake proxy/internal/overload proxy/internal/reloadpage " +
+		"proxy/internal/classify proxy/internal/compression proxy/errorpage proxy/internal/redirectloop proxy/internal/handshake proxy/internal/overload proxy/internal/reloadpage " +
 		"proxy/internal/filter proxy/internal/filter/* proxy/internal/memory " +
 		"proxy/internal/htpasswd proxy/internal/netset proxy/internal/pool proxy/internal/rate proxy/internal/spool proxy/internal/when " +
 		"proxy/internal/waitqueue proxy/internal/tracecontext proxy/internal/stream proxy/internal/hang proxy/internal/copies proxy/internal/sitemap proxy/route proxy/internal/router",
 	"proxy/h1": "",
 
 	// The router knows neither connections nor the exchange.
-	"proxy/route":           "candidacy gossip/node proxy/internal/errorpage proxy/internal/filter/* proxy/internal/hop",
+	"proxy/route":           "candidacy gossip/node proxy/errorpage proxy/internal/filter/* proxy/internal/hop",
 	"proxy/internal/router": filterImports + " candidacy proxy/route proxy/internal/filter proxy/internal/filter/* proxy/internal/hop proxy/internal/copies",
 
 	"proxy/internal/h2":      "proxy/internal/stream proxy/h1 proxy/internal/socket",
@@ -70,9 +70,9 @@ var allowedImports = map[string]string{
 	"proxy/internal/urlmap":        "gossip/node proxy/h1 proxy/internal/headers proxy/internal/urlpath",
 
 	"proxy/internal/compression":  "proxy/h1 proxy/internal/headers proxy/internal/memory",
-	"proxy/internal/errorpage":    "gossip/node proxy/h1 proxy/internal/headers",
+	"proxy/errorpage":    "gossip/node proxy/h1 proxy/internal/headers",
 	"proxy/internal/overload":     "gossip/node",
-	"proxy/internal/reloadpage":   "proxy/h1 proxy/internal/classify proxy/internal/errorpage proxy/internal/headers",
+	"proxy/internal/reloadpage":   "proxy/h1 proxy/internal/classify proxy/errorpage proxy/internal/headers",
 	"proxy/internal/classify":     "gossip/node proxy/h1 proxy/internal/headers",
 	"proxy/internal/handshake":    "",
 	"proxy/internal/redirectloop": "proxy/h1 proxy/internal/headers",
@@ -173,7 +173,7 @@ var allowedImports = map[string]string{
 // filterImports lists the packages that the filters, which implement route rules, may import. It
 // omits proxy and the packages that handle connections (socket, pool, h2 and h2c), so that a filter
 // cannot depend on how requests are forwarded.
-const filterImports = "proxy/h1 proxy/internal/classify proxy/internal/compression proxy/internal/errorpage proxy/internal/failure " +
+const filterImports = "proxy/h1 proxy/internal/classify proxy/internal/compression proxy/errorpage proxy/internal/failure " +
 	"proxy/internal/headers proxy/internal/htpasswd proxy/internal/memory proxy/internal/netset proxy/internal/rate " +
 	"proxy/internal/rfc7239 proxy/internal/urlpath proxy/internal/when proxy/internal/waitqueue gossip/node"
 

@@ -19,7 +19,7 @@ import (
 	"backhand/agent/internal/deploy/rollout"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
-	"backhand/proxy"
+	"backhand/proxy/route"
 	"backhand/status"
 )
 
@@ -125,7 +125,7 @@ func (r *recording) wantOverride(shares string) {
 	view, err := NewClient(r.stateDir).View(r.t.Context())
 	r.must(err)
 	i := slices.IndexFunc(view.Routes, func(v status.RouteView) bool { return v.Name == "shop" })
-	if got := proxy.Split(view.Routes[i].Split.Shares).String(); got != shares {
+	if got := route.Split(view.Routes[i].Split.Shares).String(); got != shares {
 		r.t.Errorf("the shares are %s, want %s", got, shares)
 	}
 }

@@ -115,7 +115,7 @@ to = "http://other/y"
 	if d := cmp.Diff(want, farmLayout(f.config.Load()), cmpopts.EquateEmpty()); d != "" {
 		t.Errorf("(-want +got):\n%s", d)
 	}
-	if r := f.config.Load().Route[1].ProxyRoute(); r.To != "/y" || r.Farm != "other" {
+	if r := f.config.Load().Route[1].Route; r.To != "/y" || r.Farm != "other" {
 		t.Errorf("got the rewriting route %+v, want /y in farm other", r)
 	}
 	f.run() // and stops

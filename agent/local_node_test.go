@@ -89,7 +89,7 @@ func TestConfigReachesTheSnapshot(t *testing.T) {
 	if len(farm.Prepared) != 1 {
 		t.Errorf("prepared for the farm are %v, want its one chain", farm.Prepared)
 	}
-	if got := route[0].ProxyRoute().ErrorOn; len(got) != 1 || got[0] != 503 {
+	if got := route[0].Route.ErrorOn; len(got) != 1 || got[0] != 503 {
 		t.Errorf("error_on = %v, want [503]", got)
 	}
 }

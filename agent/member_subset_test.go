@@ -12,6 +12,8 @@ import (
 	"backhand/agent/config"
 	"backhand/candidacy"
 	"backhand/gossip/node"
+	"backhand/proxy"
+	"backhand/proxy/route"
 )
 
 func parseChain(t *testing.T, steps ...string) *candidacy.Chain {
@@ -120,7 +122,7 @@ func TestFocusCoversAllSelectableFarms(t *testing.T) {
 			{Name: "last", Forwards: node.Forwards{Down: toFarm("web")}},
 		},
 	})
-	route := []config.Route{{Farm: "web", Chain: subset}}
+	route := []config.Route{{Route: route.Route{Farm: "web", Chain: subset}}}
 	athena := config.Athena{Listen: []string{":4446"}, Chain: subset}
 	for _, row := range []struct {
 		what string
@@ -128,7 +130,7 @@ func TestFocusCoversAllSelectableFarms(t *testing.T) {
 		want []string // nil means all nodes
 	}{
 		{"a route and its fallbacks", config.Config{Route: route}, []string{"last", "member", "spare", "unknown", "web"}},
-		{"all nodes, which cookies may name", config.Config{Route: route, Cookie: new(config.Cookie)}, nil},
+		{"all nodes, which cookies may name", config.Config{Route: route, Cookie: new(proxy.Cookie)}, nil},
 		{
 			"farms of the Athena API and their fallbacks", config.Config{
 				Athena: athena, Serve: []config.Serve{{Farm: "asked"}}, Farm: []config.Farm{{Name: "last", Chain: subset}},

@@ -10,6 +10,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"backhand/proxy"
 )
 
 func TestEnvironmentValuesAreRedacted(t *testing.T) {
@@ -44,7 +46,7 @@ sample_ratio = 0
 	if _, got := f.get("/" + secret); got != "Bearer "+secret {
 		t.Errorf("the member received %q, want the unredacted token", got)
 	}
-	e, err := f.client().Explain(t.Context(), Question{Host: "www.test", Target: "/" + secret})
+	e, err := f.client().Explain(t.Context(), proxy.Question{Host: "www.test", Target: "/" + secret})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,7 +87,7 @@ farm = "web"
 			t.Fatalf("the fallback received %q", got)
 		}
 	}
-	e, err := f.client().Explain(t.Context(), Question{Host: "www.test", Target: "/"})
+	e, err := f.client().Explain(t.Context(), proxy.Question{Host: "www.test", Target: "/"})
 	if err != nil {
 		t.Fatal(err)
 	}

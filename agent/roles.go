@@ -59,7 +59,7 @@ func (a *Agent) describeLocalRoutes(farm string) (warnings []string) {
 			case i >= 0:
 				if remedy := findLocalRouteRemedy(cfg, cfg.Route[i], o, s); remedy != "" {
 					warnings = append(warnings, fmt.Sprintf("route %s keeps using the web server of %s, and "+
-						"fails while that is stopped: %s", cfg.Route[i].ProxyRoute().Label(), cfg.Node.Name, remedy))
+						"fails while that is stopped: %s", cfg.Route[i].Label(), cfg.Node.Name, remedy))
 				}
 			case (o.Default || len(cfg.Serve) == 1) && a.dispatch.count.Load() > 0: // it has clients
 				warnings = append(warnings, fmt.Sprintf("requests without a route keep using the web "+

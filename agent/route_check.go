@@ -12,7 +12,7 @@ import (
 	"backhand/agent/config"
 	"backhand/agent/internal/component"
 	"backhand/gossip/text/spelling"
-	"backhand/proxy"
+	"backhand/proxy/route"
 	"backhand/status"
 )
 
@@ -56,7 +56,7 @@ func servesNothingReason(cfg *config.Config) string {
 // hasUsefulRoute reports whether some client gets more than a 403, a 404 or a redirect to this
 // agent's own HTTPS listener.
 func hasUsefulRoute(cfg *config.Config) bool {
-	toHTTPS := func(r config.Route) bool { return r.Redirect == proxy.RedirectHTTPS }
+	toHTTPS := func(r config.Route) bool { return r.Redirect == route.RedirectHTTPS }
 	if slices.ContainsFunc(cfg.Route, toHTTPS) && !slices.ContainsFunc(cfg.Listen, config.Listen.TLS) {
 		return true
 	}
@@ -89,7 +89,7 @@ func lostMemberWarnings(cfg *config.Config, view *status.View) (warnings []strin
 	}
 	labels, removed := make([]string, len(cfg.Route)), maps.Clone(hadMembers)
 	for i, r := range cfg.Route {
-		labels[i] = r.ProxyRoute().Label()
+		labels[i] = r.Label()
 		if _, known := running[labels[i]]; !known {
 			labels[i] = cfg.Hide(labels[i])
 		}

@@ -44,13 +44,13 @@ func describeHiddenRoutes(old, cfg *config.Config) (warnings []string) {
 	for _, r := range cfg.Route {
 		var hidden []string
 		for _, host := range r.Host {
-			if r.Farm == "" || r.ProxyRoute().IsConditional() || len(r.Files) > 0 || wasServed[place{host, r.Path}] {
+			if r.Farm == "" || r.IsConditional() || len(r.Files) > 0 || wasServed[place{host, r.Path}] {
 				continue
 			}
 			keepsSite := oldFarms[host] != "" || slices.ContainsFunc(before, func(o config.Route) bool { return o.Farm == r.Farm })
 			for _, o := range before {
 				isBelow := o.Path != r.Path && strings.HasPrefix(o.Path, strings.TrimSuffix(r.Path, "/")+"/")
-				label := o.ProxyRoute().Label()
+				label := o.Label()
 				if keepsSite && isBelow && !isServed[place{host, o.Path}] && !slices.Contains(hidden, label) {
 					hidden = append(hidden, label)
 				}
@@ -58,7 +58,7 @@ func describeHiddenRoutes(old, cfg *config.Config) (warnings []string) {
 		}
 		if len(hidden) > 0 && len(warnings) < maxWarnings {
 			warnings = append(warnings, fmt.Sprintf("the new route %s hides the routes %s from its hosts, because those have "+
-				"no host: give them the same host, or remove it from the new route", r.ProxyRoute().Label(), human.ListClauses(hidden)))
+				"no host: give them the same host, or remove it from the new route", r.Label(), human.ListClauses(hidden)))
 		}
 	}
 	return warnings

@@ -335,8 +335,8 @@ func (rt *routeTester) send(q testRequest, c testClient) testResponse {
 
 // The question helper converts a test request to the input of the explain command. That command
 // assumes that the client has all credentials.
-func (rt *routeTester) question(q testRequest) Question {
-	return Question{
+func (rt *routeTester) question(q testRequest) proxy.Question {
+	return proxy.Question{
 		Method: q.method, Scheme: q.scheme, Host: q.host + ":" + rt.ports[q.scheme], Target: q.target,
 		Client: netip.AddrFrom4(clientWithCredentials(0).address), Header: http.Header{"Cookie": {q.cookie}},
 	}
@@ -345,7 +345,7 @@ func (rt *routeTester) question(q testRequest) Question {
 // observation is the outcome of one request.
 type observation struct {
 	testRequest
-	explained   Explanation
+	explained   proxy.Explanation
 	anonymous   testResponse // without credentials
 	unprotected testResponse // under withoutAccessRules
 }

@@ -11,13 +11,13 @@ import (
 
 // presentExplanation redacts e. If cfg includes files, it first adds the file and line of each
 // route that e names.
-func presentExplanation(cfg *config.Config, e Explanation) Explanation {
+func presentExplanation(cfg *config.Config, e proxy.Explanation) proxy.Explanation {
 	var sources []proxy.Met
 	for _, r := range cfg.Route {
 		if r.Source == "" {
 			continue
 		}
-		label := r.ProxyRoute().Label()
+		label := r.Label()
 		source := proxy.Met{Key: "defined in", Value: r.Source, From: "route " + label}
 		isOwn := func(m proxy.Met) bool {
 			return m.From == source.From || strings.HasPrefix(m.From, source.From+", for the ")
@@ -42,7 +42,7 @@ func trimURLQuery(name string) string {
 }
 
 // redactExplanation is like redact.Value, and also removes the queries of fallback URLs.
-func redactExplanation(cfg *config.Config, e Explanation) Explanation {
+func redactExplanation(cfg *config.Config, e proxy.Explanation) proxy.Explanation {
 	for _, f := range e.Forwards {
 		if shown := trimURLQuery(f.To); shown != f.To {
 			e = redact.Strings(e, strings.NewReplacer(f.To, shown).Replace)

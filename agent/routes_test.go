@@ -105,7 +105,7 @@ max_line = "1200B"
 	if err != nil || again.Physicals["x"].TLS != x {
 		t.Errorf("the same configuration gave a different TLS configuration: %v", err)
 	}
-	if got := cfg.Route[0].ProxyRoute().RetryOn; len(got) != 1 || got[0] != 502 {
+	if got := cfg.Route[0].Route.RetryOn; len(got) != 1 || got[0] != 502 {
 		t.Errorf("retry_on = %v, want [502]", got)
 	}
 	next := *cfg

@@ -509,7 +509,7 @@ func (h *simHost) splitShop(farm string) error {
 	cmd := SplitCommand{Shares: map[string]string{"blue": "blue=100 green=0", "green": "blue=0 green=100"}[farm]}
 	for _, r := range h.agent.config.Load().Route {
 		if r.Split != nil {
-			cmd.Route = r.ProxyRoute().Label()
+			cmd.Route = r.Label()
 		}
 	}
 	_, err := h.client().Split(h.machine().ctx, cmd)

@@ -6,14 +6,14 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/internal/splits"
-	"backhand/proxy"
+	"backhand/proxy/route"
 	"backhand/status"
 )
 
 // SplitCommand changes or queries the shares of a route with a split.
 type SplitCommand struct {
 	Route  string `json:"route"`  // its name; in a query, "" selects all routes
-	Shares string `json:"shares"` // see [proxy.ParseSplit]; "" for a query or a reset
+	Shares string `json:"shares"` // see [route.ParseSplit]; "" for a query or a reset
 	Reset  bool   `json:"reset"`
 	User   string `json:"user"`
 	Force  bool   `json:"force"` // even if no farm has a member, or another site is affected
@@ -25,7 +25,7 @@ func (c SplitCommand) Check() (err error) { return splits.Command(c).Check() }
 // SplitReport is the state of a route with a split on all load balancers.
 type SplitReport struct {
 	Route    string          `json:"route"`
-	Override proxy.Split     `json:"override,omitempty"` // percentages by farm; nil if none is set
+	Override route.Split     `json:"override,omitempty"` // percentages by farm; nil if none is set
 	By       string          `json:"by,omitempty"`       // the operator who last set or reset it
 	Nodes    []SplitNode     `json:"load_balancers"`
 	Sides    []SplitSideLoad `json:"farms"`
@@ -36,8 +36,8 @@ type SplitReport struct {
 // SplitNode is the state of a split on one load balancer.
 type SplitNode struct {
 	Name   string      `json:"name"`
-	Shares proxy.Split `json:"shares,omitempty"` // in effect; nil if unknown or there is no split
-	File   proxy.Split `json:"file,omitempty"`
+	Shares route.Split `json:"shares,omitempty"` // in effect; nil if unknown or there is no split
+	File   route.Split `json:"file,omitempty"`
 	// Problem says why the node has not confirmed the latest change. It is "" if it has.
 	Problem string `json:"problem,omitempty"`
 }

@@ -14,13 +14,14 @@ import (
 
 	"backhand/agent/config"
 	"backhand/gossip/node"
+	"backhand/proxy"
 )
 
 // cookieApp is an application with its own server and key. A client that logs in gets a cookie that
 // routes it back to that server.
 type cookieApp struct {
 	name   string
-	sign   *config.Cookie
+	sign   *proxy.Cookie
 	action string // the action that the cookie requests
 	target string // the target that the cookie names; "" means this server
 }
@@ -31,7 +32,7 @@ func (s *cookieApp) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if to == "" {
 			to = s.name
 		}
-		v, err := s.sign.Sign(config.Instruction{Do: s.action, Target: to, Expires: now.Add(time.Hour)}, now)
+		v, err := s.sign.Sign(proxy.Instruction{Do: s.action, Target: to, Expires: now.Add(time.Hour)}, now)
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
 			return
@@ -101,7 +102,7 @@ func TestApplicationCookie(t *testing.T) {
 	t.Parallel()
 	const key, newKey = "correct-horse-battery-staple", "0123456789abcdef0123456789abcdef"
 	keys := filepath.Join(t.TempDir(), "cookie.keys")
-	use := func(text string) *config.Cookie {
+	use := func(text string) *proxy.Cookie {
 		t.Helper()
 		if err := os.WriteFile(keys, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
@@ -206,7 +207,7 @@ func reload(t *testing.T, f *fixture) {
 // therefore track all nodes in detail.
 func TestCookieMayNameAnyNode(t *testing.T) {
 	s := node.NewSnapshot(node.Parts{Live: node.NewLiveSet()})
-	for _, cookie := range []*config.Cookie{nil, new(config.Cookie)} {
+	for _, cookie := range []*proxy.Cookie{nil, new(proxy.Cookie)} {
 		if got := gossipFocus(&config.Config{Cookie: cookie}, s, node.ID{}).All; got != (cookie != nil) {
 			t.Errorf("with the cookie %p, Focus.All = %v", cookie, got)
 		}

@@ -9,26 +9,27 @@ import (
 	"pgregory.net/rapid"
 
 	"backhand/gossip/node"
+	"backhand/proxy/route"
 )
 
 func TestInheritedAccessRules(t *testing.T) {
 	const office, visitor, banned = "192.0.2.1", "198.51.100.1", "192.0.2.66"
 	inLab(t, func(t *testing.T, l *lab) {
-		open := Rules{NoInherit: true}
+		open := route.Rules{NoInherit: true}
 		l.startHopWithSite(l.siteWithRoutes(
-			Route{Farm: "web", To: "/root", Rules: Rules{Allow: networks("192.0.2.0/24"), Deny: networks(banned + "/32")}},
-			Route{Path: "/released", Farm: "web", Rules: open},
-			Route{Path: "/cart", Farm: "web"},
-			Route{Path: "/cart/api", Farm: "web"},
-			Route{Path: "/partners", Farm: "web", Rules: Rules{Allow: networks("0.0.0.0/0")}},
-			Route{Path: "/health", Rules: open},
-			Route{Path: "/health/db", Farm: "web"},
-			Route{Files: []string{"*.sql"}, Rules: Rules{Allow: networks(office + "/32")}},
-			Route{Path: "/private", Answer: 403},
-			Route{Path: "/private", When: `query("canary") != ""`, Farm: "web"},
-			Route{Path: "/old", Answer: 410},
-			Route{Path: "/docs", Redirect: "https://docs.test/secret"},
-			Route{Path: "/old/kept", Farm: "web"},
+			route.Route{Farm: "web", To: "/root", Rules: route.Rules{Allow: networks("192.0.2.0/24"), Deny: networks(banned + "/32")}},
+			route.Route{Path: "/released", Farm: "web", Rules: open},
+			route.Route{Path: "/cart", Farm: "web"},
+			route.Route{Path: "/cart/api", Farm: "web"},
+			route.Route{Path: "/partners", Farm: "web", Rules: route.Rules{Allow: networks("0.0.0.0/0")}},
+			route.Route{Path: "/health", Rules: open},
+			route.Route{Path: "/health/db", Farm: "web"},
+			route.Route{Files: []string{"*.sql"}, Rules: route.Rules{Allow: networks(office + "/32")}},
+			route.Route{Path: "/private", Answer: 403},
+			route.Route{Path: "/private", When: `query("canary") != ""`, Farm: "web"},
+			route.Route{Path: "/old", Answer: 410},
+			route.Route{Path: "/docs", Redirect: "https://docs.test/secret"},
+			route.Route{Path: "/old/kept", Farm: "web"},
 		), echo)
 		for _, tc := range []struct{ from, target, want string }{
 			{visitor, "/released", "200"},
@@ -68,7 +69,7 @@ func TestListenerWithoutClientsServesOnlyHopsAndStatus(t *testing.T) {
 		site := l.siteWithRoutes()
 		site.Origins, site.Listeners[0].NoClients = []*Origin{newTestOrigin("web", "127.0.0.1:8080")}, true
 		l.serveAgent("a", member, site)
-		l.serveAgent("front", frontAddr, l.siteWithRoutes(Route{Farm: "web"}))
+		l.serveAgent("front", frontAddr, l.siteWithRoutes(route.Route{Farm: "web"}))
 		if r := l.get("/admin"); r.StatusCode != 200 {
 			t.Errorf("through the front: %d %s", r.StatusCode, r.body)
 		}
@@ -91,7 +92,7 @@ func TestListenerWithoutClientsServesOnlyHopsAndStatus(t *testing.T) {
 	})
 }
 
-func siteWith(t rapid.TB, hasOrigin bool, list ...Route) *Site {
+func siteWith(t rapid.TB, hasOrigin bool, list ...route.Route) *Site {
 	routes, err := NewRoutes(list)
 	if err != nil {
 		t.Fatal(err)

@@ -11,53 +11,54 @@ import (
 	"pgregory.net/rapid"
 
 	"backhand/gossip/node"
+	"backhand/proxy/route"
 )
 
 func echoTarget(w http.ResponseWriter, r *http.Request) { _, _ = io.WriteString(w, r.RequestURI) }
 
 func TestOnlyRealAmbiguityIsRejected(t *testing.T) {
 	const oneSegment, rejected = `^/p/([^/]+)/x$`, ""
-	root, slow, open := Route{Farm: "web"}, Rules{ResponseHead: time.Hour}, Rules{NoInherit: true}
-	client, office := Rules{Allow: networks(clientAddr + "/32")}, Rules{Allow: networks("203.0.113.0/28")}
-	rate, header := Rules{Rate: Rate{Requests: 9, Per: time.Hour}}, []Field{{Name: "X-Role", Value: "a"}}
-	rewrite := Route{PathRegex: oneSegment, Farm: "web", To: "/v2/{path.1}"}
+	root, slow, open := route.Route{Farm: "web"}, route.Rules{ResponseHead: time.Hour}, route.Rules{NoInherit: true}
+	client, office := route.Rules{Allow: networks(clientAddr + "/32")}, route.Rules{Allow: networks("203.0.113.0/28")}
+	rate, header := route.Rules{Rate: route.Rate{Requests: 9, Per: time.Hour}}, []route.Field{{Name: "X-Role", Value: "a"}}
+	rewrite := route.Route{PathRegex: oneSegment, Farm: "web", To: "/v2/{path.1}"}
 	for name, tc := range map[string]struct {
-		routes     []Route
+		routes     []route.Route
 		path, want string // want is the path that the member receives
 	}{
-		"a timeout":                       {[]Route{root, {PathRegex: oneSegment, Rules: slow}}, "/p/a%2Fb/x", "/p/a%2Fb/x"},
-		"the same farm":                   {[]Route{root, {PathRegex: oneSegment, Farm: "web"}}, "/p/a%5Cb/x", "/p/a%5Cb/x"},
-		"dot segments":                    {[]Route{root, {Path: "/p", Farm: "web"}}, "/q/../p/a", "/q/../p/a"},
-		"another farm":                    {[]Route{root, {PathRegex: oneSegment, Farm: "other"}}, "/p/a%2Fb/x", rejected},
-		"no route":                        {[]Route{{PathRegex: oneSegment, Farm: "web"}}, "/p/a%2Fb/x", rejected},
-		"a hidden path":                   {[]Route{root, {Path: "/p", Answer: 404}}, "/p%2Fa", rejected},
-		"a common rule":                   {[]Route{{Farm: "web", Rules: client}, {PathRegex: oneSegment, Farm: "web"}}, "/p/a%2Fb/x", "/p/a%2Fb/x"},
-		"equal rules":                     {[]Route{{Farm: "web", Rules: client}, {Path: "/p", Farm: "web", Rules: client}}, "/p%2Fa", "/p%2Fa"},
-		"another list":                    {[]Route{{Farm: "web", Rules: client}, {Path: "/p", Rules: office}}, "/p%2Fa", rejected},
-		"bypasses a rule":                 {[]Route{{Farm: "web", Rules: office}, {PathRegex: oneSegment, Farm: "web", Rules: open}}, "/p/a%2Fb/x", rejected},
-		"two equal rates":                 {[]Route{{Farm: "web", Rules: rate}, {Path: "/p", Rules: rate}}, "/p%2Fa", rejected},
-		"a redirect to TLS":               {[]Route{root, {Path: "/p", Redirect: RedirectHTTPS}}, "/p%2Fa", rejected},
-		"one more header":                 {[]Route{root, {PathRegex: oneSegment, Rules: Rules{RequestFields: header, ResponseFields: header}}}, "/p/a%2Fb/x", "/p/a%2Fb/x"},
-		"bypasses a request header rule":  {[]Route{root, {Path: "/p", Rules: Rules{RequestFields: header}}}, "/p%2Fa", rejected},
-		"bypasses a response header rule": {[]Route{root, {Path: "/p", Rules: Rules{ResponseFields: header}}}, "/p%2Fa", rejected},
-		"a header is moved":               {[]Route{root, {Path: "/p", Rules: Rules{RequestFields: header}}}, "/p/..%2Fa", rejected},
-		"bypasses a rewrite":              {[]Route{root, {Path: "/p", Farm: "web", To: "/v2"}}, "/p%2Fa", rejected},
-		"a displaced prefix":              {[]Route{root, {Path: "/p/q", Farm: "web", To: "/v2"}}, "/a/../p/q/x", rejected},
-		"under a rewrite":                 {[]Route{{Path: "/p", Farm: "web", To: "/v2"}, {PathRegex: oneSegment, Path: "/p", Rules: slow}}, "/p/a%2Fb/x", "/v2/a%2Fb/x"},
-		"equal rewrites":                  {[]Route{rewrite, {PathRegex: `^/p/(.*)/x$`, Farm: "web", To: "/v2/{path.1}"}}, "/p/a%2Fb/x", "/v2/a%2Fb"},
-		"a public target":                 {[]Route{root, rewrite}, "/p/a%2Fb/x", "/v2/a%2Fb"},
-		"a private target":                {[]Route{rewrite, {Farm: "web", To: "/public"}}, "/p/a%2Fb/x", rejected},
-		"a guarded target":                {[]Route{root, rewrite, {Path: "/v2/a/b", Rules: office}}, "/p/a%2Fb/x", rejected},
+		"a timeout":                       {[]route.Route{root, {PathRegex: oneSegment, Rules: slow}}, "/p/a%2Fb/x", "/p/a%2Fb/x"},
+		"the same farm":                   {[]route.Route{root, {PathRegex: oneSegment, Farm: "web"}}, "/p/a%5Cb/x", "/p/a%5Cb/x"},
+		"dot segments":                    {[]route.Route{root, {Path: "/p", Farm: "web"}}, "/q/../p/a", "/q/../p/a"},
+		"another farm":                    {[]route.Route{root, {PathRegex: oneSegment, Farm: "other"}}, "/p/a%2Fb/x", rejected},
+		"no route":                        {[]route.Route{{PathRegex: oneSegment, Farm: "web"}}, "/p/a%2Fb/x", rejected},
+		"a hidden path":                   {[]route.Route{root, {Path: "/p", Answer: 404}}, "/p%2Fa", rejected},
+		"a common rule":                   {[]route.Route{{Farm: "web", Rules: client}, {PathRegex: oneSegment, Farm: "web"}}, "/p/a%2Fb/x", "/p/a%2Fb/x"},
+		"equal rules":                     {[]route.Route{{Farm: "web", Rules: client}, {Path: "/p", Farm: "web", Rules: client}}, "/p%2Fa", "/p%2Fa"},
+		"another list":                    {[]route.Route{{Farm: "web", Rules: client}, {Path: "/p", Rules: office}}, "/p%2Fa", rejected},
+		"bypasses a rule":                 {[]route.Route{{Farm: "web", Rules: office}, {PathRegex: oneSegment, Farm: "web", Rules: open}}, "/p/a%2Fb/x", rejected},
+		"two equal rates":                 {[]route.Route{{Farm: "web", Rules: rate}, {Path: "/p", Rules: rate}}, "/p%2Fa", rejected},
+		"a redirect to TLS":               {[]route.Route{root, {Path: "/p", Redirect: route.RedirectHTTPS}}, "/p%2Fa", rejected},
+		"one more header":                 {[]route.Route{root, {PathRegex: oneSegment, Rules: route.Rules{RequestFields: header, ResponseFields: header}}}, "/p/a%2Fb/x", "/p/a%2Fb/x"},
+		"bypasses a request header rule":  {[]route.Route{root, {Path: "/p", Rules: route.Rules{RequestFields: header}}}, "/p%2Fa", rejected},
+		"bypasses a response header rule": {[]route.Route{root, {Path: "/p", Rules: route.Rules{ResponseFields: header}}}, "/p%2Fa", rejected},
+		"a header is moved":               {[]route.Route{root, {Path: "/p", Rules: route.Rules{RequestFields: header}}}, "/p/..%2Fa", rejected},
+		"bypasses a rewrite":              {[]route.Route{root, {Path: "/p", Farm: "web", To: "/v2"}}, "/p%2Fa", rejected},
+		"a displaced prefix":              {[]route.Route{root, {Path: "/p/q", Farm: "web", To: "/v2"}}, "/a/../p/q/x", rejected},
+		"under a rewrite":                 {[]route.Route{{Path: "/p", Farm: "web", To: "/v2"}, {PathRegex: oneSegment, Path: "/p", Rules: slow}}, "/p/a%2Fb/x", "/v2/a%2Fb/x"},
+		"equal rewrites":                  {[]route.Route{rewrite, {PathRegex: `^/p/(.*)/x$`, Farm: "web", To: "/v2/{path.1}"}}, "/p/a%2Fb/x", "/v2/a%2Fb"},
+		"a public target":                 {[]route.Route{root, rewrite}, "/p/a%2Fb/x", "/v2/a%2Fb"},
+		"a private target":                {[]route.Route{rewrite, {Farm: "web", To: "/public"}}, "/p/a%2Fb/x", rejected},
+		"a guarded target":                {[]route.Route{root, rewrite, {Path: "/v2/a/b", Rules: office}}, "/p/a%2Fb/x", rejected},
 		"a target with a timeout": {
-			[]Route{root, {PathRegex: `^/p/(.*)`, Farm: "web", To: "/{path.1}"}, {Path: "/a/b", Rules: slow}, {Path: "/admin", Rules: office}},
+			[]route.Route{root, {PathRegex: `^/p/(.*)`, Farm: "web", To: "/{path.1}"}, {Path: "/a/b", Rules: slow}, {Path: "/admin", Rules: office}},
 			"/p/a%2Fb", "/a%2Fb",
 		},
 		"an open destination": {
-			[]Route{root, {Path: "/p", Farm: "web"}, {Path: "/staff", Farm: "web", To: "/p/admin", Rules: office}},
+			[]route.Route{root, {Path: "/p", Farm: "web"}, {Path: "/staff", Farm: "web", To: "/p/admin", Rules: office}},
 			"/p%2Fa", "/p%2Fa",
 		},
 		"a guarded destination": {
-			[]Route{{Farm: "web", Rules: open}, {Path: "/p", Farm: "web"}, {Path: "/staff", Farm: "web", To: "/p/admin", Rules: office}},
+			[]route.Route{{Farm: "web", Rules: open}, {Path: "/p", Farm: "web"}, {Path: "/staff", Farm: "web", To: "/p/admin", Rules: office}},
 			"/p%2Fadmin", rejected,
 		},
 	} {
@@ -72,7 +73,7 @@ func TestOnlyRealAmbiguityIsRejected(t *testing.T) {
 
 func TestAmbiguousPathCannotAvoidTheRedirectOfAListener(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		s := l.siteWithRoutes(Route{Farm: "web"}, Route{Path: "/health", Listen: []uint16{80}, Farm: "web"})
+		s := l.siteWithRoutes(route.Route{Farm: "web"}, route.Route{Path: "/health", Listen: []uint16{80}, Farm: "web"})
 		s.Listeners[0].ToHTTPS = true
 		l.startHopWithSite(s, echoTarget)
 		if plain, secure := l.get("/health/..%2Fa").StatusCode, l.getAsHTTPS(clientAddr, "/health/..%2Fa").StatusCode; plain != 400 || secure != 200 {
@@ -85,9 +86,9 @@ func TestAmbiguousPathCannotReachAProtectedFallback(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.farms = []node.FarmInfo{{Name: "shop", Forwards: node.Forwards{Down: node.Forward{Farm: "web"}}}}
 		l.startHopWithSite(l.siteWithRoutes(
-			Route{Farm: "shop"},
-			Route{Path: "/p", Farm: "shop"},
-			Route{Path: "/staff", Farm: "web", To: "/p/admin", Rules: Rules{Allow: networks("203.0.113.0/28")}},
+			route.Route{Farm: "shop"},
+			route.Route{Path: "/p", Farm: "shop"},
+			route.Route{Path: "/staff", Farm: "web", To: "/p/admin", Rules: route.Rules{Allow: networks("203.0.113.0/28")}},
 		), echoTarget)
 		for target, want := range map[string]int{"/p/a": 200, "/p%2Fa": 200, "/p/admin": 503, "/p%2Fadmin": 503} {
 			if got := l.get(target).StatusCode; got != want {
@@ -103,10 +104,10 @@ func TestAmbiguousPathMeetsForwardAuth(t *testing.T) {
 		lenient := l.forwardAuth()
 		lenient.AllowAmbiguousPaths = true
 		l.startHopWithSite(l.siteWithRoutes(
-			Route{Farm: "web", Rules: Rules{ForwardAuth: lenient}},
-			Route{PathRegex: `^/p/[^/]+/x$`, Rules: Rules{ResponseHead: time.Hour}},
-			Route{Path: "/strict", Rules: Rules{ForwardAuth: l.forwardAuth()}},
-			Route{Path: "/open", Rules: Rules{NoInherit: true}},
+			route.Route{Farm: "web", Rules: route.Rules{ForwardAuth: lenient}},
+			route.Route{PathRegex: `^/p/[^/]+/x$`, Rules: route.Rules{ResponseHead: time.Hour}},
+			route.Route{Path: "/strict", Rules: route.Rules{ForwardAuth: l.forwardAuth()}},
+			route.Route{Path: "/open", Rules: route.Rules{NoInherit: true}},
 		), echoTarget)
 		for target, want := range map[string][2]int{
 			"/p/a%2Fb/x": {401, 200}, "/strict%2Fa": {400, 400}, "/strict/a%2Fb": {400, 400}, "/open/..%2Fa": {400, 400},
@@ -130,9 +131,9 @@ func TestEncodedSlashesOpenNoDestination(t *testing.T) {
 	}
 	rapid.Check(t, func(t *rapid.T) {
 		oneOf := func(values ...string) string { return rapid.SampledFrom(values).Draw(t, "value") }
-		list := []Route{{Farm: "web", Chain: chain}}[:rapid.IntRange(0, 1).Draw(t, "root")]
+		list := []route.Route{{Farm: "web", Chain: chain}}[:rapid.IntRange(0, 1).Draw(t, "root")]
 		for range 4 {
-			r := Route{Path: oneOf("/", "/a", "/b", "/a/b"), Farm: oneOf("web", "web", "web", "api", ""), Chain: chain}
+			r := route.Route{Path: oneOf("/", "/a", "/b", "/a/b"), Farm: oneOf("web", "web", "web", "api", ""), Chain: chain}
 			r.NoInherit = rapid.IntRange(0, 2).Draw(t, "inherit") == 2
 			r.To = oneOf("", "", "/", "/b")
 			if oneOf("", "pattern") != "" {

@@ -7,6 +7,8 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+
+	"backhand/proxy/route"
 )
 
 const matrixServer = `{"m.server": "{host}:443"}` + "\n"
@@ -15,19 +17,19 @@ func siteWithBodies(l *lab) *Site {
 	responses := errorPageRules(l.t, "site", "4xx")
 	responses.Compress, responses.CompressMinSize = []string{"gzip"}, 1
 	return &Site{Responses: responses, Routes: l.routes(
-		Route{Farm: "web", Chain: l.chain()},
-		Route{Path: "/matrix", Answer: 200, Rules: Rules{
+		route.Route{Farm: "web", Chain: l.chain()},
+		route.Route{Path: "/matrix", Answer: 200, Rules: route.Rules{
 			Body: matrixServer, ContentType: "application/json",
-			ResponseFields: []Field{{Name: "Access-Control-Allow-Origin", Value: "*"}},
+			ResponseFields: []route.Field{{Name: "Access-Control-Allow-Origin", Value: "*"}},
 		}},
-		Route{Path: "/retyped", Answer: 200, Rules: Rules{
-			Body: "a", ResponseFields: []Field{{Name: "Content-Type", Value: "text/css"}},
+		route.Route{Path: "/retyped", Answer: 200, Rules: route.Rules{
+			Body: "a", ResponseFields: []route.Field{{Name: "Content-Type", Value: "text/css"}},
 		}},
-		Route{Path: "/gone", Answer: 410, Rules: Rules{Body: "gone"}},
-		Route{Path: "/empty", Answer: 404, Rules: Rules{ContentType: "text/plain"}},
-		Route{Path: "/private", Answer: 200, Rules: Rules{Body: "secret", Allow: []netip.Prefix{}}},
-		Route{Path: "/closed", Answer: 403, Rules: Rules{Body: "closed"}},
-		Route{Path: "/closed/inner", Answer: 200, Rules: Rules{Body: "secret"}},
+		route.Route{Path: "/gone", Answer: 410, Rules: route.Rules{Body: "gone"}},
+		route.Route{Path: "/empty", Answer: 404, Rules: route.Rules{ContentType: "text/plain"}},
+		route.Route{Path: "/private", Answer: 200, Rules: route.Rules{Body: "secret", Allow: []netip.Prefix{}}},
+		route.Route{Path: "/closed", Answer: 403, Rules: route.Rules{Body: "closed"}},
+		route.Route{Path: "/closed/inner", Answer: 200, Rules: route.Rules{Body: "secret"}},
 	)}
 }
 
@@ -88,14 +90,14 @@ func TestExplainShowsAnswerBody(t *testing.T) {
 }
 
 func TestInvalidAnswerBodyIsRejected(t *testing.T) {
-	for _, r := range []Route{
-		{Rules: Rules{Body: "a"}},
-		{Answer: 204, Rules: Rules{Body: "a"}},
-		{Answer: 304, Rules: Rules{Body: "a"}},
-		{Answer: 302, Redirect: "/b", Rules: Rules{Body: "a"}},
-		{Answer: 200, Rules: Rules{ContentType: "a/b\r\nC: d"}},
+	for _, r := range []route.Route{
+		{Rules: route.Rules{Body: "a"}},
+		{Answer: 204, Rules: route.Rules{Body: "a"}},
+		{Answer: 304, Rules: route.Rules{Body: "a"}},
+		{Answer: 302, Redirect: "/b", Rules: route.Rules{Body: "a"}},
+		{Answer: 200, Rules: route.Rules{ContentType: "a/b\r\nC: d"}},
 	} {
-		if _, err := NewRoutes([]Route{r}); err == nil {
+		if _, err := NewRoutes([]route.Route{r}); err == nil {
 			t.Errorf("%+v is accepted", r)
 		}
 	}
@@ -107,7 +109,7 @@ func TestAnswerBodyKeepsAccessDigest(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		digest := func(body string) uint16 {
 			return (&Site{Listeners: []Listener{{}}, Routes: l.routes(
-				Route{Farm: "web", Chain: l.chain()}, Route{Path: "/a", Answer: 403, Rules: Rules{Body: body}},
+				route.Route{Farm: "web", Chain: l.chain()}, route.Route{Path: "/a", Answer: 403, Rules: route.Rules{Body: body}},
 			)}).AccessDigests()["web"]
 		}
 		if with, without := digest("no"), digest(""); with != without || with == 0 {

@@ -20,6 +20,7 @@ import (
 	"backhand/gossip/node"
 	"backhand/proxy/internal/hop"
 	"backhand/proxy/internal/pool"
+	"backhand/proxy/route"
 )
 
 const deadAddr = "10.0.0.66:80" // nothing listens here
@@ -147,7 +148,7 @@ func TestLocalOriginDown(t *testing.T) {
 		if got := l.send("POST / HTTP/1.1\nHost: x\nContent-Length: 2\n\nhi"); got.body != "p" || failed != 1 || l.outcome().Attempts != 2 {
 			t.Errorf("POST: got %d %q after %d attempts and %d reported failures", got.StatusCode, got.body, l.outcome().Attempts, failed)
 		}
-		h.SetSite(&Site{Routes: l.routes(Route{Farm: "web", Chain: l.chain("order front")}), Origins: s.Origins})
+		h.SetSite(&Site{Routes: l.routes(route.Route{Farm: "web", Chain: l.chain("order front")}), Origins: s.Origins})
 		if got := l.get("/"); got.StatusCode != 502 || failed != 2 || l.outcome().Attempts != 1 {
 			t.Errorf("only member: got %d after %d attempts and %d reported failures", got.StatusCode, l.outcome().Attempts, failed)
 		}
@@ -498,7 +499,7 @@ func TestFailedDials(t *testing.T) {
 			{"the last member gets a longer connect timeout", "web", []string{"order d4"}, 504, 1, time.Second + pool.LastResortDialTimeout, "connect_timeout"},
 			{"a TLS handshake failure is a connect failure", "tls", nil, 502, 1, 0, "connect"},
 		} {
-			h.SetSite(&Site{Routes: l.routes(Route{Farm: tc.farm, Chain: l.chain(tc.chain...)})})
+			h.SetSite(&Site{Routes: l.routes(route.Route{Farm: tc.farm, Chain: l.chain(tc.chain...)})})
 			got := l.get("/")
 			o := l.outcome()
 			if got.StatusCode != tc.status || o.Attempts != tc.attempts || o.Took != tc.took || o.Reason != tc.reason {
@@ -612,8 +613,8 @@ func TestDialWithoutLocalResources(t *testing.T) {
 			blamed := 0
 			own.ConnectFailed = func() { blamed++ }
 			h := l.serveAgent("front", frontAddr, &Site{Origins: []*Origin{own}, Routes: l.routes(
-				Route{Path: "/", Farm: "web", Chain: l.chain("order one two")},
-				Route{Path: "/own", Farm: "own", Chain: l.chain("order front")},
+				route.Route{Path: "/", Farm: "web", Chain: l.chain("order one two")},
+				route.Route{Path: "/own", Farm: "own", Chain: l.chain("order front")},
 			)})
 			dials, each := 0, 1
 			if lack == syscall.EMFILE {

@@ -12,6 +12,7 @@ import (
 	"backhand/candidacy"
 	"backhand/gossip/node"
 	"backhand/proxy/internal/pool"
+	"backhand/proxy/route"
 )
 
 var (
@@ -186,7 +187,7 @@ func TestForwardsGoBeforeWhenEmpty(t *testing.T) {
 		l.serve(fallbackAddr, http.HandlerFunc(serveFallback))
 		own := []*Origin{newTestOrigin("web", "127.0.0.1:8080"), newTestOrigin("spare", "127.0.0.1:8081")}
 		site := func(empty string, steps ...string) *Site {
-			return &Site{Origins: own, Routes: l.routes(Route{Farm: "web", Chain: l.chain(steps...), WhenEmpty: empty})}
+			return &Site{Origins: own, Routes: l.routes(route.Route{Farm: "web", Chain: l.chain(steps...), WhenEmpty: empty})}
 		}
 		h := l.serveAgent("front", frontAddr, site(""))
 		for _, tc := range []struct {
@@ -221,7 +222,7 @@ func TestForwardToACompleteURL(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
 		l.serve(fallbackAddr, http.HandlerFunc(echo))
-		s := &Site{Routes: l.routes(Route{Path: "/public", To: "/app", Farm: "web", Chain: l.chain()})}
+		s := &Site{Routes: l.routes(route.Route{Path: "/public", To: "/app", Farm: "web", Chain: l.chain()})}
 		h := l.serveAgent("front", frontAddr, s)
 		const to = "http://" + fallbackAddr + "/a%20b//c/%2F?d=1;e=é f"
 		l.setView("front", []node.FarmInfo{farmInfo("web", stateOff, to, "")}, nil)
@@ -266,7 +267,7 @@ func TestForwardURLResponseIsNotRewritten(t *testing.T) {
 			w.WriteHeader(307)
 		}))
 		l.reg = candidacy.Builtin()
-		s := &Site{Routes: l.routes(Route{Path: "/public", To: "/app", Farm: "web", Chain: l.chain("addSession")})}
+		s := &Site{Routes: l.routes(route.Route{Path: "/public", To: "/app", Farm: "web", Chain: l.chain("addSession")})}
 		l.serveAgent("front", frontAddr, s)
 		l.setView("front", []node.FarmInfo{farmInfo("web", stateOff, awayURL, "")}, nil)
 		got := l.get("/public/x")

@@ -18,6 +18,7 @@ import (
 	"backhand/candidacy"
 	"backhand/gossip/node"
 	"backhand/proxy/internal/hop"
+	"backhand/proxy/route"
 )
 
 func TestWhenEmpty(t *testing.T) {
@@ -40,7 +41,7 @@ func TestWhenEmpty(t *testing.T) {
 		{"503, healthy local origin", "503", true, true, 1, "503", "503"},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
-			s := &Site{Routes: l.routes(Route{Farm: "web", Chain: l.chain("none"), WhenEmpty: tc.whenEmpty})}
+			s := &Site{Routes: l.routes(route.Route{Farm: "web", Chain: l.chain("none"), WhenEmpty: tc.whenEmpty})}
 			if tc.serves {
 				l.addNode("front", frontAddr, "web")
 				l.serve("127.0.0.1:8080", respondWithName("own"))
@@ -76,7 +77,7 @@ func TestWhenEmptyAnySpreadsRequests(t *testing.T) {
 		for i := range 4 {
 			l.addPhysical("web", fmt.Sprint("p", i), fmt.Sprintf("http://127.0.0.1:%d", 8081+i))
 		}
-		s := &Site{Routes: l.routes(Route{Farm: "web", Chain: l.chain("none"), WhenEmpty: "any"})}
+		s := &Site{Routes: l.routes(route.Route{Farm: "web", Chain: l.chain("none"), WhenEmpty: "any"})}
 		h := l.serveAgent("front", frontAddr, s)
 		l.liveOf("web", "p2").ConnectFailed(time.Now())
 		got := map[string]int{}
@@ -160,9 +161,9 @@ func TestExplainLocalResponses(t *testing.T) {
 		l.addPhysical("web", "p", "http://127.0.0.1:8081")
 		own := newTestOrigin("api", "127.0.0.1:8080")
 		h := l.serveAgent("front", frontAddr, &Site{Routes: l.routes(
-			Route{Path: "/go", Farm: "web", Chain: l.chain("redirect www.example")},
-			Route{Path: "/api", Farm: "api", Chain: l.chain()},
-			Route{Path: "/none", Farm: "web", Chain: l.chain("none")},
+			route.Route{Path: "/go", Farm: "web", Chain: l.chain("redirect www.example")},
+			route.Route{Path: "/api", Farm: "api", Chain: l.chain()},
+			route.Route{Path: "/none", Farm: "web", Chain: l.chain("none")},
 		), Origins: []*Origin{own}})
 		for _, tc := range []struct {
 			what, target string
@@ -187,7 +188,7 @@ func TestChoosingAllocatesNothing(t *testing.T) {
 		for i := range 16 {
 			l.addPhysical("web", fmt.Sprint("p", i), fmt.Sprintf("http://127.0.0.1:%d", 8081+i))
 		}
-		rs := l.routes(Route{Farm: "web", Chain: l.chain("shuffle")})
+		rs := l.routes(route.Route{Farm: "web", Chain: l.chain("shuffle")})
 		h := l.serveAgent("front", frontAddr, &Site{Routes: rs})
 		snap, st, now := l.snapshot("front"), h.site.Load(), time.Now()
 		sc := h.getScratch()
@@ -238,7 +239,7 @@ func TestLastResortMembers(t *testing.T) {
 			if tc.listens {
 				l.serve("127.0.0.1:8081", respondWithName("q"))
 			}
-			l.serveAgent("front", frontAddr, &Site{Routes: l.routes(Route{Path: "/", Farm: "web", Chain: l.chain(), WhenEmpty: tc.whenEmpty})})
+			l.serveAgent("front", frontAddr, &Site{Routes: l.routes(route.Route{Path: "/", Farm: "web", Chain: l.chain(), WhenEmpty: tc.whenEmpty})})
 			l.setView("front", []node.FarmInfo{farmInfo("web", node.Standing{}, "", tc.forward)}, map[string]node.Standing{"p": tc.p, "q": tc.q})
 			for range 5 {
 				got, o := l.send(sizedRequest("POST", 3)), l.outcome()

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"backhand/proxy/route"
 )
 
 func banOnly(addr string) func(netip.Addr, time.Time) (netip.Prefix, bool) {
@@ -17,10 +19,10 @@ func banOnly(addr string) func(netip.Addr, time.Time) (netip.Prefix, bool) {
 func TestBanAppliesToEveryRequest(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		site := l.siteWithRoutes(
-			Route{Path: "/web", Farm: "web"}, Route{Path: "/.well-known", Farm: "web"},
-			Route{Path: "/open", Farm: "web", Rules: Rules{NoInherit: true}},
-			Route{Path: "/moved", Redirect: "https://example.com/"},
-			Route{Path: "/answer", Answer: 204},
+			route.Route{Path: "/web", Farm: "web"}, route.Route{Path: "/.well-known", Farm: "web"},
+			route.Route{Path: "/open", Farm: "web", Rules: route.Rules{NoInherit: true}},
+			route.Route{Path: "/moved", Redirect: "https://example.com/"},
+			route.Route{Path: "/answer", Answer: 204},
 		)
 		front, kept := l.startHopWithSite(site, echo), l.conn(clientAddr, frontAddr)
 		onKeptConn := func() int {

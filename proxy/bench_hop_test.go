@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/proxy/route"
 )
 
 // newBenchHop starts a benchmark setup with two agents. The front forwards each request, with a
@@ -46,7 +47,7 @@ func newBenchHop(tb testing.TB, proof Proof) *benchProxy {
 	if errs != nil {
 		tb.Fatal(errs)
 	}
-	routes, err := NewRoutes([]Route{{Farm: "web", Chain: chain}})
+	routes, err := NewRoutes([]route.Route{{Farm: "web", Chain: chain}})
 	if err != nil {
 		tb.Fatal(err)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"backhand/gossip/node"
 	"backhand/proxy/internal/h2"
+	"backhand/proxy/route"
 )
 
 // benchProxy is the benchmark setup, all on loopback: a front, one client connection, and a
@@ -30,11 +31,11 @@ const plainGET = "GET /index.html?a=b HTTP/1.1\r\nHost: www.example.com\r\nUser-
 	"Accept: text/html,application/xhtml+xml\r\nAccept-Language: en-US,en;q=0.5\r\nAccept-Encoding: gzip, deflate\r\n\r\n"
 
 func newBenchProxy(tb testing.TB, done func(*Outcome)) *benchProxy {
-	return newBenchWithRules(tb, done, Rules{})
+	return newBenchWithRules(tb, done, route.Rules{})
 }
 
 // newBenchWithRules starts a benchmark setup with one front, whose route has the given rules.
-func newBenchWithRules(tb testing.TB, done func(*Outcome), rules Rules) *benchProxy {
+func newBenchWithRules(tb testing.TB, done func(*Outcome), rules route.Rules) *benchProxy {
 	body := strings.Repeat("x", 1024)
 	answer := []byte("HTTP/1.1 200 OK\r\nDate: Sat, 01 Jan 2000 00:00:00 GMT\r\nServer: nginx\r\nContent-Type: text/html\r\n" +
 		"Content-Length: 1024\r\nLast-Modified: Sat, 01 Jan 2000 00:00:00 GMT\r\n\r\n" + body)
@@ -50,7 +51,7 @@ func newBenchWithRules(tb testing.TB, done func(*Outcome), rules Rules) *benchPr
 			}
 		}
 	})
-	routes, err := NewRoutes([]Route{{Farm: "web", Chain: emptyChain(tb), Rules: rules}})
+	routes, err := NewRoutes([]route.Route{{Farm: "web", Chain: emptyChain(tb), Rules: rules}})
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -170,10 +171,10 @@ func BenchmarkPlainGET(b *testing.B) {
 	}
 }
 
-var headerAndRateRules = Rules{
-	Rate:           Rate{Requests: 1e6, Per: time.Second},
-	RequestFields:  []Field{{Name: "X-Real-IP", Value: "{client}"}, {Name: "X-Request-Id", Value: "{id}"}},
-	ResponseFields: []Field{{Name: "Strict-Transport-Security", Value: "max-age=31536000"}},
+var headerAndRateRules = route.Rules{
+	Rate:           route.Rate{Requests: 1e6, Per: time.Second},
+	RequestFields:  []route.Field{{Name: "X-Real-IP", Value: "{client}"}, {Name: "X-Request-Id", Value: "{id}"}},
+	ResponseFields: []route.Field{{Name: "Strict-Transport-Security", Value: "max-age=31536000"}},
 }
 
 func BenchmarkRuledGET(b *testing.B) {

@@ -16,6 +16,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"backhand/proxy/route"
 )
 
 func randomBody(size int) []byte {
@@ -78,8 +80,8 @@ func inBufferLab(t *testing.T, site Site, server http.HandlerFunc, test func(*te
 					b.busy.Store(int64(time.Since(start)))
 				}))
 				s.BufferDir = dir + s.BufferDir
-				s.Routes = l.routes(Route{Farm: "web", Chain: l.chain(), Rules: Rules{Buffer: BufferBoth}},
-					Route{Path: "/unbuffered", Rules: Rules{Buffer: BufferNone}})
+				s.Routes = l.routes(route.Route{Farm: "web", Chain: l.chain(), Rules: route.Rules{Buffer: route.BufferBoth}},
+					route.Route{Path: "/unbuffered", Rules: route.Rules{Buffer: route.BufferNone}})
 				b.front = l.startFrontAndMember(&s, Reach{})
 				test(t, b)
 				time.Sleep(time.Minute)
@@ -142,9 +144,9 @@ func TestUploadOfUnknownLengthIsBufferedByDefault(t *testing.T) {
 	}
 	inBufferLab(t, Site{BufferMax: 400_000}, server, func(t *testing.T, b *bufferLab) {
 		s := b.front.site.Load().Site
-		s.Routes = b.routes(Route{Farm: "web", Chain: b.chain()},
-			Route{Path: "/streamed", Rules: Rules{Buffer: BufferNone}},
-			Route{Path: "/response", Rules: Rules{Buffer: BufferResponse}})
+		s.Routes = b.routes(route.Route{Farm: "web", Chain: b.chain()},
+			route.Route{Path: "/streamed", Rules: route.Rules{Buffer: route.BufferNone}},
+			route.Route{Path: "/response", Rules: route.Rules{Buffer: route.BufferResponse}})
 		b.front.SetSite(&s)
 		for _, tc := range []struct {
 			path, contentType string
@@ -247,7 +249,7 @@ func TestBufferedRequestIsRetriedWhole(t *testing.T) {
 		l.serveH2C(h2cAddr, http.HandlerFunc(echo))
 		l.addPhysical("web", "a", "http://"+originAt(0))
 		l.addPhysical("web", "b", "h2c://"+h2cAddr)
-		route := Route{Farm: "web", Chain: l.chain("order a b"), Rules: Rules{Buffer: BufferRequest}}
+		route := route.Route{Farm: "web", Chain: l.chain("order a b"), Rules: route.Rules{Buffer: route.BufferRequest}}
 		l.serveAgent("front", frontAddr, &Site{Routes: l.routes(route), BufferDir: t.TempDir()})
 		text := fmt.Sprintf("%x", body)
 		for method, retried := range map[string]bool{"PUT": true, "POST": false} {

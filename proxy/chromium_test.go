@@ -19,6 +19,7 @@ import (
 	hosts "backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 	"backhand/proxy/internal/certtest"
+	"backhand/proxy/route"
 )
 
 // visitScript is a page that sends 100 GETs, a few at a time, and 40 POSTs, and opens a WebSocket.
@@ -83,7 +84,7 @@ func TestChromium(t *testing.T) {
 		t.Run(tc.proto, func(t *testing.T) {
 			origin := httptest.NewServer(http.HandlerFunc(serveBrowserPage))
 			defer origin.Close()
-			routes, err := NewRoutes([]Route{{Farm: "web", Chain: emptyChain(t)}})
+			routes, err := NewRoutes([]route.Route{{Farm: "web", Chain: emptyChain(t)}})
 			if err != nil {
 				t.Fatal(err)
 			}

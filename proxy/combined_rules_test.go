@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"backhand/proxy/route"
 )
 
 // Rules must work in combination. A rewritten request is retried or hedged between agents that sign
@@ -19,7 +21,7 @@ func TestRewriteAndResponseRulesAfterRetryOrHedge(t *testing.T) {
 		{"hedge", "hang", "200", "gzip", "200 /v2/a?id=a&q=1 " + text},
 		{"error page", "503", "503", "", "503 site 5xx"},
 	} {
-		for _, buffer := range []Buffering{BufferNone, BufferResponse} {
+		for _, buffer := range []route.Buffering{route.BufferNone, route.BufferResponse} {
 			t.Run(fmt.Sprintf("%s, buffer %s", tt.name, buffer), func(t *testing.T) {
 				inLab(t, func(t *testing.T, l *lab) {
 					key := newTestSigner("secret", enforce)
@@ -35,9 +37,9 @@ func TestRewriteAndResponseRulesAfterRetryOrHedge(t *testing.T) {
 					}
 					rules := errorPageRules(t, "site", "5xx")
 					rules.InterceptErrors, rules.Compress = new(true), []string{"gzip"}
-					l.serveAgent("front", frontAddr, &Site{Responses: rules, BufferDir: t.TempDir(), Routes: l.routes(Route{
+					l.serveAgent("front", frontAddr, &Site{Responses: rules, BufferDir: t.TempDir(), Routes: l.routes(route.Route{
 						PathRegex: `^/(.*)`, Farm: "web", To: "/v2/{path.1}?id={path.1}&{query}",
-						Chain: l.chain("order m0 m1"), Hedge: true, RetryOn: []int{503}, Rules: Rules{Buffer: buffer},
+						Chain: l.chain("order m0 m1"), Hedge: true, RetryOn: []int{503}, Rules: route.Rules{Buffer: buffer},
 					})})
 					l.sendAtRate(100, usualTime+time.Millisecond, "/a") // builds up the budget for one hedged request
 

@@ -19,6 +19,7 @@ import (
 
 	hosts "backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
+	"backhand/proxy/route"
 )
 
 func compressibleText(lines int) string {
@@ -31,13 +32,13 @@ func compressibleText(lines int) string {
 
 func compressingSite(l *lab) *Site {
 	return &Site{
-		Responses: &ResponseRules{Compress: []string{"zstd", "gzip"}},
-		Routes: l.routes(Route{Farm: "web", Chain: l.chain()},
-			Route{Path: "/off", Rules: Rules{Responses: &ResponseRules{Compress: []string{}}}},
-			Route{Path: "/buffered", Rules: Rules{Buffer: BufferResponse}},
-			Route{Path: "/events", Rules: Rules{Responses: &ResponseRules{CompressTypes: []string{"text/event-stream"}}}},
-			Route{Path: "/vary", Rules: Rules{ResponseFields: []Field{{Name: "Vary", Value: "Origin"}}}},
-			Route{Path: "/secret", Rules: Rules{ResponseFields: []Field{{Name: "Cache-Control", Value: "no-transform"}}}}),
+		Responses: &route.ResponseRules{Compress: []string{"zstd", "gzip"}},
+		Routes: l.routes(route.Route{Farm: "web", Chain: l.chain()},
+			route.Route{Path: "/off", Rules: route.Rules{Responses: &route.ResponseRules{Compress: []string{}}}},
+			route.Route{Path: "/buffered", Rules: route.Rules{Buffer: route.BufferResponse}},
+			route.Route{Path: "/events", Rules: route.Rules{Responses: &route.ResponseRules{CompressTypes: []string{"text/event-stream"}}}},
+			route.Route{Path: "/vary", Rules: route.Rules{ResponseFields: []route.Field{{Name: "Vary", Value: "Origin"}}}},
+			route.Route{Path: "/secret", Rules: route.Rules{ResponseFields: []route.Field{{Name: "Cache-Control", Value: "no-transform"}}}}),
 	}
 }
 
@@ -235,7 +236,7 @@ visit().then(s => { window.said = s }, e => { window.said = "failed: " + e });
 	snap := node.NewSnapshot(node.Parts{Live: node.NewLiveSet()})
 	h := New(Config{Snapshot: func() *node.Snapshot { return snap }}, &Site{
 		Origins:   []*Origin{{Farm: "web", URL: mustURL(origin.URL), Meter: node.NewMeter(4, time.Now())}},
-		Responses: &ResponseRules{Compress: []string{coding}},
+		Responses: &route.ResponseRules{Compress: []string{coding}},
 	})
 	ln, srv := httptest.NewUnstartedServer(nil).Listener, h.NewServer(ServerConfig{})
 	go func() { _ = srv.Serve(ln) }()

@@ -260,7 +260,7 @@ type Room struct {
 	Conns int // connections that fit in memory; 0: no limit
 
 	StreamMemory int64 // bytes for all HTTP/2 and HTTP/3 streams; 0: no limit
-	// Memory is the memory limit of the process in bytes. Compression, rate limits and ForwardAuth
+	// Memory is the memory limit of the process in bytes. Compression, rate limits and route.ForwardAuth
 	// each get a fixed share of it. 0: 1 GiB.
 	Memory int64
 }

@@ -21,6 +21,7 @@ import (
 	hosts "backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 	"backhand/proxy/internal/certtest"
+	"backhand/proxy/route"
 )
 
 // A browser must stay on the same member when it switches between https and http. The test avoids
@@ -40,7 +41,7 @@ func TestABrowserStaysWithItsMemberByHTTPAndHTTPS(t *testing.T) {
 	if errs != nil {
 		t.Fatal(errs)
 	}
-	routes, err := NewRoutes([]Route{{Farm: "web", Chain: chain}})
+	routes, err := NewRoutes([]route.Route{{Farm: "web", Chain: chain}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"backhand/gossip/node"
+	"backhand/proxy/route"
 )
 
 // startEchoFarm starts a front whose farm web has the members app1 and app2, which both echo the
@@ -254,7 +255,7 @@ func TestUnrelatedCookiesAllocateNothing(t *testing.T) {
 			}
 		}
 	})
-	routes, err := NewRoutes([]Route{{Farm: "web", Chain: emptyChain(t)}})
+	routes, err := NewRoutes([]route.Route{{Farm: "web", Chain: emptyChain(t)}})
 	if err != nil {
 		t.Fatal(err)
 	}

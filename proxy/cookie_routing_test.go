@@ -10,6 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"backhand/gossip/node"
+	"backhand/proxy/route"
 )
 
 // signedCookie returns a signed routing cookie value with the given action and target, valid
@@ -280,7 +281,7 @@ func TestCookiesAndConnectionsThatFail(t *testing.T) {
 func TestCookiesAndRetries(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		startCookieFarms(l, func(s *Site) {
-			s.Routes = l.routes(Route{Path: "/", Farm: "web", Chain: l.chain("order app3 app1"), RetryOn: []int{503}})
+			s.Routes = l.routes(route.Route{Path: "/", Farm: "web", Chain: l.chain("order app3 app1"), RetryOn: []int{503}})
 		})
 		l.serve("127.0.0.1:8088", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "busy", http.StatusServiceUnavailable) }))
 		l.addPhysical("web", "busy", "http://127.0.0.1:8088")

@@ -15,6 +15,7 @@ import (
 
 	"backhand/candidacy"
 	"backhand/gossip/node"
+	"backhand/proxy/route"
 )
 
 // With a session cookie, a client's requests must go to the same member as long as that member is
@@ -340,7 +341,7 @@ func TestMembersDoNotSeeOurCookieUnderTheirName(t *testing.T) {
 	if errs != nil {
 		t.Fatal(errs)
 	}
-	routes, err := NewRoutes([]Route{{Path: "/", Farm: "web", Chain: chain}})
+	routes, err := NewRoutes([]route.Route{{Path: "/", Farm: "web", Chain: chain}})
 	if err != nil {
 		t.Fatal(err)
 	}

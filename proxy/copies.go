@@ -13,19 +13,12 @@ import (
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/filter/hold"
+	"backhand/proxy/route"
 )
-
-// CopyStats counts the copies of [Rules.KeepCopies], and their use since the handler was created.
-type CopyStats struct {
-	Held              int
-	Bytes             int64  // of memory
-	InOutage, InCrowd uint64 // responses
-	Fetches           uint64 // the handler's own requests
-}
 
 // Copies returns the current counts. Call it regularly, because it also frees expired copies, and
 // notices a site that has been locked.
-func (h *Handler) Copies() CopyStats { return CopyStats(h.copies.Stats()) }
+func (h *Handler) Copies() route.CopyStats { return h.copies.Stats() }
 
 // CopiesOf returns the number of a farm's copies for a host name, with and without "www.", as of
 // the last call of Copies.

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"backhand/proxy/route"
 )
 
 const userCookie = "Cookie: _ga=1; session=7"
@@ -28,7 +30,7 @@ func forCopiedSites(t *testing.T, test func(*testing.T, *copiedSite)) {
 		for feature, edit := range copyFeatures {
 			t.Run(layout+","+feature, func(t *testing.T) {
 				inLab(t, func(t *testing.T, l *lab) {
-					test(t, startCopiedSite(l, l.copyingSite(func(r *Route) { edit(l, r) }), start))
+					test(t, startCopiedSite(l, l.copyingSite(func(r *route.Route) { edit(l, r) }), start))
 				})
 			})
 		}

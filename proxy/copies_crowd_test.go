@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"backhand/candidacy"
+	"backhand/proxy/route"
 )
 
 // crowdReply is what one visitor of a crowd has got.
@@ -108,7 +109,7 @@ func TestCrowdLeavesItsQueueForTheCopy(t *testing.T) {
 		for feature, edit := range copyFeatures {
 			t.Run(layout+","+feature, func(t *testing.T) {
 				inLab(t, func(t *testing.T, l *lab) {
-					s := startCopiedSite(l, l.copyingSite(func(r *Route) { edit(l, r) }), start)
+					s := startCopiedSite(l, l.copyingSite(func(r *route.Route) { edit(l, r) }), start)
 					s.run(after(250*time.Millisecond, servePath))
 					for _, n := range l.nodes { // as their beats would
 						for i := range n.Services {
@@ -145,7 +146,7 @@ func TestCrowdGetsAPageThatNamesItsHost(t *testing.T) {
 		t.Run(feature, func(t *testing.T) {
 			inLab(t, func(t *testing.T, l *lab) {
 				l.reg = candidacy.Builtin()
-				site := l.copyingSite(func(r *Route) {
+				site := l.copyingSite(func(r *route.Route) {
 					edit(l, r)
 					r.Chain = l.chain("auto")
 				})

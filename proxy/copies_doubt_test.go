@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"backhand/proxy/internal/copies"
+	"backhand/proxy/route"
 )
 
 const robotHeaders = "Accept: */*\nUser-Agent: ExampleBot"
@@ -260,9 +261,9 @@ func TestAgentFetchesOnlyWhatItCouldStore(t *testing.T) {
 		{"Cache-Control", "no-store", "private", 1},
 		{"Cache-Control", "private", "no-store", 0},
 	} {
-		edit := func(r *Route) {
+		edit := func(r *route.Route) {
 			if tc.rule != "" {
-				r.ResponseFields = []Field{{Name: tc.name, Value: tc.rule}}
+				r.ResponseFields = []route.Field{{Name: tc.name, Value: tc.rule}}
 			}
 		}
 		inCopiedSite(t, edit, func(t *testing.T, s *copiedSite) {

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"backhand/proxy/route"
 )
 
 const imageHeaders = "Accept: image/*\nSec-Fetch-Dest: image"
@@ -75,7 +77,7 @@ func TestOnlyPublishedURLsAreRequestedAgain(t *testing.T) {
 		if err := s.front.SaveCopies(&saved); err != nil {
 			t.Fatal(err)
 		}
-		s.front.SetSite(s.copyingSite(func(r *Route) { r.KeepCopies = 0 }))
+		s.front.SetSite(s.copyingSite(func(r *route.Route) { r.KeepCopies = 0 }))
 		s.front.SetSite(site)
 		if err := s.front.RestoreCopies(&saved, nil); err != nil {
 			t.Fatal(err)

@@ -22,6 +22,7 @@ import (
 	"backhand/proxy/internal/certtest"
 	"backhand/proxy/internal/copies"
 	"backhand/proxy/internal/proxytest"
+	"backhand/proxy/route"
 )
 
 // TestRandomCopies sends the same requests to a front with keep_copies and to one without. A client
@@ -61,7 +62,7 @@ type copyTrial struct {
 	// secrets holds the request headers that each path of the application puts into its page.
 	secrets map[string][]string
 
-	sitemaps  []Sitemap
+	sitemaps  []route.Sitemap
 	site      *Site  // of the front
 	front     string // its name and address change with a restart
 	frontAddr string
@@ -93,7 +94,7 @@ func newCopyTrial(l *lab, seed uint64) *copyTrial {
 	}
 	c.front, c.frontAddr = "front", frontAddr
 	if seed%3 != 0 {
-		c.sitemaps = []Sitemap{{Hosts: []string{"example.com"}, Path: "/sitemap.xml"}}
+		c.sitemaps = []route.Sitemap{{Hosts: []string{"example.com"}, Path: "/sitemap.xml"}}
 	}
 	cert := certtest.SelfSigned(l.t, "example.com")
 	for name, addr := range map[string]string{"front": frontAddr, "twin": twinAddr, "restarted": restartedAddr} {
@@ -171,9 +172,9 @@ func (c *copyTrial) withdraw() {
 
 // reload gives both fronts new routes.
 func (c *copyTrial) reload() {
-	routes := []Route{{Farm: "web"}}
+	routes := []route.Route{{Farm: "web"}}
 	for _, path := range []string{"/a", "/b", "/admin", "/old"} {
-		r := Route{Path: path, Farm: oneOf(c.random, "", "web")}
+		r := route.Route{Path: path, Farm: oneOf(c.random, "", "web")}
 		switch c.random.IntN(8) {
 		case 0:
 			r.Allow = copyOffices
@@ -186,7 +187,7 @@ func (c *copyTrial) reload() {
 		case 4:
 			r.Name, r.When, r.Farm, r.To = "when"+path, `header("X-Api-Key") == ""`, "web", "/admin/x"
 		case 5:
-			r.RequestFields = []Field{{Name: "X-Api-Key", Value: "{client}"}}
+			r.RequestFields = []route.Field{{Name: "X-Api-Key", Value: "{client}"}}
 		case 6:
 			continue
 		default:

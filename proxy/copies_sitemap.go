@@ -6,6 +6,7 @@ import (
 
 	"backhand/proxy/internal/copies"
 	"backhand/proxy/internal/sitemap"
+	"backhand/proxy/route"
 )
 
 // ReadSitemap reads a sitemap at once, by the rules of [Handler.RenewCopies], and fetches no page.
@@ -14,7 +15,7 @@ import (
 //
 // ReadSitemap calls visit for each URL that a file lists, with the reason why that would get no
 // copy, or "". It returns why the sitemap could not be used, or not all of it, or else "".
-func (h *Handler) ReadSitemap(m Sitemap, others int, get func(*url.URL) (*http.Response, error), visit func(file, page *url.URL, skip string)) (problem string) {
+func (h *Handler) ReadSitemap(m route.Sitemap, others int, get func(*url.URL) (*http.Response, error), visit func(file, page *url.URL, skip string)) (problem string) {
 	walk, isListed, urls, used := sitemap.NewWalk(m.Hosts, m.Path), map[string]bool{}, 0, 0
 	add := func(e sitemap.Entry) {
 		if walk.Add(e) {

@@ -9,9 +9,11 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"backhand/proxy/route"
 )
 
-var exampleSitemap = []Sitemap{{Hosts: []string{"example.com"}, Path: "/sitemap.xml"}}
+var exampleSitemap = []route.Sitemap{{Hosts: []string{"example.com"}, Path: "/sitemap.xml"}}
 
 // withSitemap lists the targets, each of which may be followed by a space and its lastmod.
 func withSitemap(app http.HandlerFunc, targets ...string) http.HandlerFunc {
@@ -192,9 +194,9 @@ func TestImagesAreEvictedFirst(t *testing.T) {
 
 func TestHangingSiteDelaysOnlyItsOwnFetches(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		rules := Rules{KeepCopies: time.Hour}
+		rules := route.Rules{KeepCopies: time.Hour}
 		l.addPhysical("wiki", "w", "http://"+localOriginAddr)
-		s := startCopiedSite(l, l.siteWithRoutes(Route{Farm: "web", Rules: rules}, Route{Path: "/post", Farm: "wiki", Rules: rules}), startStaticServer)
+		s := startCopiedSite(l, l.siteWithRoutes(route.Route{Farm: "web", Rules: rules}, route.Route{Path: "/post", Farm: "wiki", Rules: rules}), startStaticServer)
 		s.run(withSitemap(forTargets(hangForever, listPosts(5)...), append(listPosts(5), "/a")...))
 		const files, pages = 3, 3 // with one post and /
 		if n := s.renewFor(5 * time.Minute); n != files+pages {

@@ -21,6 +21,7 @@ import (
 
 	"backhand/gossip/node"
 	"backhand/proxy/internal/copies"
+	"backhand/proxy/route"
 )
 
 const (
@@ -79,8 +80,8 @@ func after(wait time.Duration, h http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
-func (l *lab) copyingSite(edit func(*Route)) *Site {
-	r := Route{Farm: "web", Chain: l.chain(), Rules: Rules{KeepCopies: 24 * time.Hour}}
+func (l *lab) copyingSite(edit func(*route.Route)) *Site {
+	r := route.Route{Farm: "web", Chain: l.chain(), Rules: route.Rules{KeepCopies: 24 * time.Hour}}
 	if edit != nil {
 		edit(&r)
 	}
@@ -102,7 +103,7 @@ func startStaticServer(l *lab, front *Site) {
 	l.serveAgent("front", frontAddr, front)
 }
 
-func inCopiedSite(t *testing.T, edit func(*Route), test func(*testing.T, *copiedSite)) {
+func inCopiedSite(t *testing.T, edit func(*route.Route), test func(*testing.T, *copiedSite)) {
 	t.Helper()
 	inLab(t, func(t *testing.T, l *lab) { test(t, startCopiedSite(l, l.copyingSite(edit), startStaticServer)) })
 }
@@ -135,19 +136,21 @@ func (s *copiedSite) explainCopy(target string) string {
 	return ""
 }
 
-var copyFeatures = map[string]func(*lab, *Route){
-	"error pages": func(l *lab, r *Route) {
+var copyFeatures = map[string]func(*lab, *route.Route){
+	"error pages": func(l *lab, r *route.Route) {
 		r.Responses = errorPageRules(l.t, "site", "5xx")
 		r.Responses.Compress = []string{"gzip"}
 	},
-	"header rules": func(_ *lab, r *Route) { r.ResponseFields = []Field{{Name: "Cache-Control", Value: "max-age=60"}} },
-	"retry_on":     func(_ *lab, r *Route) { r.RetryOn = []int{500, 504} },
-	"hedge":        func(_ *lab, r *Route) { r.Hedge = true },
-	"hold":         func(_ *lab, r *Route) { r.Hold = 2 * time.Second },
-	"retry_404":    func(_ *lab, r *Route) { r.Retry404 = new(true) },
-	"rewrite":      func(_ *lab, r *Route) { r.To = "/app/" },
-	"buffer":       func(_ *lab, r *Route) { r.Buffer = BufferBoth },
-	"none":         func(*lab, *Route) {},
+	"header rules": func(_ *lab, r *route.Route) {
+		r.ResponseFields = []route.Field{{Name: "Cache-Control", Value: "max-age=60"}}
+	},
+	"retry_on":  func(_ *lab, r *route.Route) { r.RetryOn = []int{500, 504} },
+	"hedge":     func(_ *lab, r *route.Route) { r.Hedge = true },
+	"hold":      func(_ *lab, r *route.Route) { r.Hold = 2 * time.Second },
+	"retry_404": func(_ *lab, r *route.Route) { r.Retry404 = new(true) },
+	"rewrite":   func(_ *lab, r *route.Route) { r.To = "/app/" },
+	"buffer":    func(_ *lab, r *route.Route) { r.Buffer = route.BufferBoth },
+	"none":      func(*lab, *route.Route) {},
 }
 
 func TestCopyReplacesEachFault(t *testing.T) {
@@ -160,7 +163,7 @@ func TestCopyReplacesEachFault(t *testing.T) {
 			for fault, app := range faults {
 				t.Run(layout+","+feature+","+fault, func(t *testing.T) {
 					inLab(t, func(t *testing.T, l *lab) {
-						s := startCopiedSite(l, l.copyingSite(func(r *Route) { edit(l, r) }), start)
+						s := startCopiedSite(l, l.copyingSite(func(r *route.Route) { edit(l, r) }), start)
 						s.nominate("/page")
 						s.nominate("/app.css", styleHeaders)
 						s.run(app)
@@ -240,7 +243,7 @@ func TestCopyNeverReplacesADecision(t *testing.T) {
 		},
 		"a reload that shuts anonymous clients out": func(s *copiedSite) {
 			s.run(failWith(500))
-			s.front.SetSite(s.copyingSite(func(r *Route) { r.Allow = []netip.Prefix{netip.MustParsePrefix("20.0.0.0/8")} }))
+			s.front.SetSite(s.copyingSite(func(r *route.Route) { r.Allow = []netip.Prefix{netip.MustParsePrefix("20.0.0.0/8")} }))
 		},
 		"a ban": func(s *copiedSite) {
 			s.run(failWith(500))
@@ -268,7 +271,7 @@ func TestCopySurvivesAReloadAndABlankPage(t *testing.T) {
 		time.Sleep(20 * time.Minute)
 		s.run(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w) })
 		s.nominate("/page")
-		s.front.SetSite(s.copyingSite(func(r *Route) { r.Name = "renamed" }))
+		s.front.SetSite(s.copyingSite(func(r *route.Route) { r.Name = "renamed" }))
 		s.run(failWith(500))
 		fetches := s.fetches.Load()
 		if r := s.visit("/page"); fetches != 2 || !strings.Contains(r.body, "text of /page.") || !strings.Contains(r.body, "20 minutes") {
@@ -450,7 +453,7 @@ func TestCopySurvivesMaintenanceAndAUsersRedirect(t *testing.T) {
 		time.Sleep(time.Second)
 		s.run(failWith(500))
 		s.front.SetSite(s.siteWithRoutes(
-			Route{Name: "closed", When: `method == "GET"`, Answer: 503}, Route{Farm: "web", Rules: Rules{KeepCopies: time.Hour}}))
+			route.Route{Name: "closed", When: `method == "GET"`, Answer: 503}, route.Route{Farm: "web", Rules: route.Rules{KeepCopies: time.Hour}}))
 		if isCopy(s.visit("/")) {
 			t.Error("a copy has replaced the maintenance page")
 		}
@@ -466,7 +469,7 @@ func TestHoldPrecedesACopy(t *testing.T) {
 		s := &copiedSite{lab: l}
 		s.run(servePath)
 		server := l.serve(localOriginAddr, s)
-		startStaticServer(l, l.copyingSite(func(r *Route) { r.Hold = 20 * time.Second }))
+		startStaticServer(l, l.copyingSite(func(r *route.Route) { r.Hold = 20 * time.Second }))
 		defer func() { _ = l.handler["front"].Drain(t.Context()) }()
 		s.nominate("/page")
 		_ = server.Close()
@@ -525,7 +528,7 @@ func TestFetchesTakeTheirShareOfTheTime(t *testing.T) {
 }
 
 func TestFetchIsNoClient(t *testing.T) {
-	limit := func(r *Route) { r.Rate = Rate{Requests: 1, Per: time.Hour} }
+	limit := func(r *route.Route) { r.Rate = route.Rate{Requests: 1, Per: time.Hour} }
 	inCopiedSite(t, limit, func(t *testing.T, s *copiedSite) {
 		var seen []string
 		s.run(func(w http.ResponseWriter, r *http.Request) {

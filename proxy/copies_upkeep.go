@@ -6,33 +6,20 @@ import (
 
 	"backhand/gossip/finding"
 	"backhand/gossip/text/human"
-	"backhand/proxy/internal/copies"
+	"backhand/proxy/route"
 )
-
-// Sitemap names the pages that get copies without a visitor; see [Rules.KeepCopies].
-type Sitemap struct {
-	Hosts []string // the only ones that are requested; in lower case, without ports or wildcards
-	Path  string   // of the first file
-}
-
-func convertSitemaps(all []Sitemap) (out []copies.Sitemap) {
-	for _, m := range all {
-		out = append(out, copies.Sitemap(m))
-	}
-	return out
-}
 
 // RenewCopies starts to read the sitemaps and to fetch their pages, as far as that is due. Call it
 // every second, until Drain.
-func (h *Handler) RenewCopies(all []Sitemap) { h.copies.Renew(convertSitemaps(all)) }
+func (h *Handler) RenewCopies(all []route.Sitemap) { h.copies.Renew(all) }
 
 // SaveCopies writes the copies for RestoreCopies. The most useful ones come first.
 func (h *Handler) SaveCopies(w io.Writer) error { return h.copies.Save(w) }
 
 // RestoreCopies adds the saved copies that their ages and the current routes allow. Those before an
 // error are kept.
-func (h *Handler) RestoreCopies(r io.Reader, all []Sitemap) error {
-	return h.copies.Restore(r, convertSitemaps(all))
+func (h *Handler) RestoreCopies(r io.Reader, all []route.Sitemap) error {
+	return h.copies.Restore(r, all)
 }
 
 func (h *Handler) sitemapFindings() (all []finding.Finding) {

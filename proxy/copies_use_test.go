@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"backhand/proxy/route"
 )
 
 var copyOffices = []netip.Prefix{netip.MustParsePrefix("20.0.0.0/15")}
@@ -62,16 +64,16 @@ func TestPageCacheHidesNoHangFromTheOnlyReader(t *testing.T) {
 
 func TestRestoredCopiesObeyTheirAgeAndTheRoutes(t *testing.T) {
 	for name, tc := range map[string]struct {
-		edit  func(*Route)
+		edit  func(*route.Route)
 		pause time.Duration
 		cut   int // bytes from the end of the file
 		want  int
 	}{
 		"unchanged":      {pause: time.Hour, want: 2},
 		"too old":        {pause: 25 * time.Hour},
-		"a shorter time": {pause: time.Hour, edit: func(r *Route) { r.KeepCopies = time.Minute }},
-		"an allowlist":   {edit: func(r *Route) { r.Allow = copyOffices }},
-		"a rewrite":      {edit: func(r *Route) { r.To = "/new/" }},
+		"a shorter time": {pause: time.Hour, edit: func(r *route.Route) { r.KeepCopies = time.Minute }},
+		"an allowlist":   {edit: func(r *route.Route) { r.Allow = copyOffices }},
+		"a rewrite":      {edit: func(r *route.Route) { r.To = "/new/" }},
 		"a cut file":     {cut: 1, want: 1},
 	} {
 		inCopiedSite(t, nil, func(t *testing.T, s *copiedSite) {
@@ -84,7 +86,7 @@ func TestRestoredCopiesObeyTheirAgeAndTheRoutes(t *testing.T) {
 				t.Fatal(err)
 			}
 			file.Truncate(file.Len() - tc.cut)
-			s.front.SetSite(s.copyingSite(func(r *Route) { r.KeepCopies = 0 }))
+			s.front.SetSite(s.copyingSite(func(r *route.Route) { r.KeepCopies = 0 }))
 			time.Sleep(tc.pause)
 			s.front.SetSite(s.copyingSite(tc.edit))
 			if err := s.front.RestoreCopies(&file, nil); (err != nil) != (tc.cut > 0) || s.front.Copies().Held != tc.want {

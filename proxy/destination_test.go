@@ -6,30 +6,31 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/proxy/route"
 )
 
 func TestInheritAppliesTheRulesOfTheDestination(t *testing.T) {
 	const office, partner = "203.0.113.1", "198.51.100.1"
 	inLab(t, func(t *testing.T, l *lab) {
-		guarded := Rules{Allow: networks(office + "/32")}
+		guarded := route.Rules{Allow: networks(office + "/32")}
 		l.startHopWithSite(l.siteWithRoutes(
-			Route{Farm: "web"},
-			Route{Path: "/en", Farm: "web", To: "/"},
-			Route{Path: "/released", Farm: "web", To: "/", Rules: Rules{NoInherit: true}},
-			Route{Path: "/en/admin/logo", Rules: Rules{NoInherit: true}},
-			Route{Path: "/admin", Rules: guarded},
-			Route{Path: "/admin/reports", Farm: "other"},
-			Route{Path: "/admin/old", Redirect: "/"},
-			Route{Path: "/partners", Farm: "web", To: "/admin/shared", Rules: Rules{Allow: networks(partner + "/32")}},
-			Route{Path: "/staff", Farm: "web", To: "/backoffice", Rules: guarded},
-			Route{Path: "/actuator", Answer: 404},
-			Route{Path: "/health", Farm: "web", To: "/actuator/health"},
-			Route{Path: "/api", Farm: "other", Rules: guarded},
-			Route{PathRegex: `^/v\d+/(.*)$`, Farm: "web", To: "/static/{path.1}"},
-			Route{Path: "/v7/private", Rules: guarded},
-			Route{PathRegex: `^/run/(.*)$`, Farm: "web", To: "/index.php?do=run&job={path.1}", Rules: guarded},
-			Route{Path: "/app", PathRegex: `^/app`, Farm: "web", To: "/app.html"},
-			Route{Path: "/app/settings", Rules: guarded},
+			route.Route{Farm: "web"},
+			route.Route{Path: "/en", Farm: "web", To: "/"},
+			route.Route{Path: "/released", Farm: "web", To: "/", Rules: route.Rules{NoInherit: true}},
+			route.Route{Path: "/en/admin/logo", Rules: route.Rules{NoInherit: true}},
+			route.Route{Path: "/admin", Rules: guarded},
+			route.Route{Path: "/admin/reports", Farm: "other"},
+			route.Route{Path: "/admin/old", Redirect: "/"},
+			route.Route{Path: "/partners", Farm: "web", To: "/admin/shared", Rules: route.Rules{Allow: networks(partner + "/32")}},
+			route.Route{Path: "/staff", Farm: "web", To: "/backoffice", Rules: guarded},
+			route.Route{Path: "/actuator", Answer: 404},
+			route.Route{Path: "/health", Farm: "web", To: "/actuator/health"},
+			route.Route{Path: "/api", Farm: "other", Rules: guarded},
+			route.Route{PathRegex: `^/v\d+/(.*)$`, Farm: "web", To: "/static/{path.1}"},
+			route.Route{Path: "/v7/private", Rules: guarded},
+			route.Route{PathRegex: `^/run/(.*)$`, Farm: "web", To: "/index.php?do=run&job={path.1}", Rules: guarded},
+			route.Route{Path: "/app", PathRegex: `^/app`, Farm: "web", To: "/app.html"},
+			route.Route{Path: "/app/settings", Rules: guarded},
 		), respondWithName("web"))
 		for _, tc := range []struct {
 			from, target string
@@ -71,10 +72,10 @@ func TestInheritKeepsRequestsFromAProtectedFallback(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.farms = []node.FarmInfo{{Name: "shop", Forwards: node.Forwards{Down: node.Forward{Farm: "web"}}}}
 		l.startHopWithSite(l.siteWithRoutes(
-			Route{Farm: "web"},
-			Route{Path: "/admin", Rules: Rules{Allow: networks("203.0.113.0/28")}},
-			Route{Path: "/shop", Farm: "shop", To: "/"},
-			Route{Path: "/released", Farm: "shop", To: "/", Rules: Rules{NoInherit: true}},
+			route.Route{Farm: "web"},
+			route.Route{Path: "/admin", Rules: route.Rules{Allow: networks("203.0.113.0/28")}},
+			route.Route{Path: "/shop", Farm: "shop", To: "/"},
+			route.Route{Path: "/released", Farm: "shop", To: "/", Rules: route.Rules{NoInherit: true}},
 		), respondWithName("web"))
 		for target, want := range map[string]int{"/shop/a": 200, "/shop/admin": 503, "/released/admin": 200} {
 			if got := l.get(target).StatusCode; got != want {
@@ -85,8 +86,8 @@ func TestInheritKeepsRequestsFromAProtectedFallback(t *testing.T) {
 }
 
 func TestRewriteCountsARateOnce(t *testing.T) {
-	twice := Rules{Rate: Rate{Requests: 2, Per: time.Hour}}
-	for name, routes := range map[string][]Route{
+	twice := route.Rules{Rate: route.Rate{Requests: 2, Per: time.Hour}}
+	for name, routes := range map[string][]route.Route{
 		"inherited, with captures": {{Farm: "web", Rules: twice}, {PathRegex: `^/en/(.*)`, Farm: "web", To: "/{path.1}"}},
 		"inherited, with a prefix": {{Farm: "web", Rules: twice}, {Path: "/en", Farm: "web", To: "/"}},
 		"of two other URLs": {
@@ -115,9 +116,9 @@ func TestRulesOfOneRewriteAmongManyApply(t *testing.T) {
 		"/app/index.php?site=N&p={path.1}": "/app/index.php?p=a&%73ite=N",
 		"/app/N":                           "/app/N/a",
 	} {
-		list := []Route{{Farm: "web", Chain: emptyChain(t)}}
+		list := []route.Route{{Farm: "web", Chain: emptyChain(t)}}
 		for _, n := range []string{"1", "2", "12", "21"} {
-			r := Route{Path: "/p" + n, Farm: "web", Chain: emptyChain(t), To: strings.ReplaceAll(target, "N", n)}
+			r := route.Route{Path: "/p" + n, Farm: "web", Chain: emptyChain(t), To: strings.ReplaceAll(target, "N", n)}
 			r.Allow = networks("10.0.0." + n + "/32")
 			if strings.Contains(target, "{") {
 				r.PathRegex = "^" + r.Path + "/(.*)$"

@@ -29,10 +29,10 @@ func (h *Handler) initDispatchers() {
 	})
 }
 
-// Held returns how many of the requests in flight are waiting for a member; see [Rules.Hold].
+// Held returns how many of the requests in flight are waiting for a member; see [route.Rules.Hold].
 func (h *Handler) Held() int { return h.dispatchers.Queues.Waiting() }
 
-// StopHolding ends [Rules.Hold] for all current and future requests, as if its time had run out.
+// StopHolding ends [route.Rules.Hold] for all current and future requests, as if its time had run out.
 func (h *Handler) StopHolding() { h.dispatchers.Queues.Close() }
 
 // dispatchFindingDuration is how long a finding outlasts the last request that it describes.

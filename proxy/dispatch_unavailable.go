@@ -25,7 +25,7 @@ type waitState struct {
 }
 
 // SetRestarting names the farms whose applications may be restarting. On routes without
-// [Rules.Hold], their requests then wait for up to a minute if they cannot connect.
+// [route.Rules.Hold], their requests then wait for up to a minute if they cannot connect.
 func (h *Handler) SetRestarting(farms []string) {
 	if len(farms) == 0 {
 		h.restarting.Store(nil)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"backhand/proxy/internal/h2"
+	"backhand/proxy/route"
 )
 
 // wantDrainToWait checks that h has one request in flight until finish is called.
@@ -49,7 +50,7 @@ func (l *http3Lab) beginUpload(version int) (disconnect func()) {
 }
 
 func TestDrainWaitsForDiscardedUpload(t *testing.T) {
-	for status, routes := range map[int][]Route{403: nil, 410: {{Answer: 410}}} { // from the member, and the agent
+	for status, routes := range map[int][]route.Route{403: nil, 410: {{Answer: 410}}} { // from the member, and the agent
 		for version := 1; version <= 3; version++ {
 			t.Run(fmt.Sprintf("%d/HTTP%d", status, version), func(t *testing.T) {
 				inHTTP3(t, serveTransfers, func(s *Site) { s.Routes, _ = NewRoutes(routes) }, func(t *testing.T, l *http3Lab) {

@@ -12,12 +12,14 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/proxy/errorpage"
+	"backhand/proxy/route"
 )
 
 // errorPageRules returns response rules with an error page for each key. The body of each page
 // consists of the given name and the key.
-func errorPageRules(t *testing.T, name string, keys ...string) *ResponseRules {
-	r := &ResponseRules{ErrorPages: map[string]*ErrorPage{}}
+func errorPageRules(t *testing.T, name string, keys ...string) *route.ResponseRules {
+	r := &route.ResponseRules{ErrorPages: map[string]*errorpage.Page{}}
 	for _, key := range keys {
 		page, err := NewErrorPage("/"+name+".html", []byte(name+" "+key))
 		if err != nil {
@@ -29,19 +31,19 @@ func errorPageRules(t *testing.T, name string, keys ...string) *ResponseRules {
 }
 
 func siteWithPages(l *lab) *Site {
-	rules := func(r *ResponseRules) Rules { return Rules{Responses: r} }
+	rules := func(r *route.ResponseRules) route.Rules { return route.Rules{Responses: r} }
 	return &Site{Responses: errorPageRules(l.t, "site", "4xx", "5xx", "504"), Routes: l.routes(
-		Route{Farm: "web", Chain: l.chain()},
-		Route{Path: "/empty", Farm: "none", Chain: l.chain()},
-		Route{Path: "/maintenance", Answer: 503, Rules: Rules{
-			Responses: errorPageRules(l.t, "route", "5xx"), ResponseFields: []Field{{Name: "Retry-After", Value: "600"}},
+		route.Route{Farm: "web", Chain: l.chain()},
+		route.Route{Path: "/empty", Farm: "none", Chain: l.chain()},
+		route.Route{Path: "/maintenance", Answer: 503, Rules: route.Rules{
+			Responses: errorPageRules(l.t, "route", "5xx"), ResponseFields: []route.Field{{Name: "Retry-After", Value: "600"}},
 		}},
-		Route{Path: "/ping", Answer: 200},
-		Route{Path: "/denied", Rules: Rules{Allow: []netip.Prefix{}}},
-		Route{Path: "/login", Rules: Rules{Users: "/nonexistent"}},
-		Route{Path: "/empty/api", Rules: rules(&ResponseRules{ErrorPages: map[string]*ErrorPage{"5xx": nil}})},
-		Route{Path: "/intercept", Rules: rules(&ResponseRules{InterceptErrors: new(true)})},
-		Route{Path: "/intercept/not", Rules: rules(&ResponseRules{InterceptErrors: new(false)})},
+		route.Route{Path: "/ping", Answer: 200},
+		route.Route{Path: "/denied", Rules: route.Rules{Allow: []netip.Prefix{}}},
+		route.Route{Path: "/login", Rules: route.Rules{Users: "/nonexistent"}},
+		route.Route{Path: "/empty/api", Rules: rules(&route.ResponseRules{ErrorPages: map[string]*errorpage.Page{"5xx": nil}})},
+		route.Route{Path: "/intercept", Rules: rules(&route.ResponseRules{InterceptErrors: new(true)})},
+		route.Route{Path: "/intercept/not", Rules: rules(&route.ResponseRules{InterceptErrors: new(false)})},
 	), Listeners: []Listener{{BehindTLS: true}}, ResponseHead: time.Hour}
 }
 
@@ -182,15 +184,15 @@ func TestExplainShowsResponseRules(t *testing.T) {
 }
 
 func TestInterceptedStatuses(t *testing.T) {
-	intercept := func(statuses ...string) Rules {
-		return Rules{Responses: &ResponseRules{InterceptErrors: new(true), InterceptStatuses: statuses}}
+	intercept := func(statuses ...string) route.Rules {
+		return route.Rules{Responses: &route.ResponseRules{InterceptErrors: new(true), InterceptStatuses: statuses}}
 	}
 	site := func(l *lab) *Site {
 		return &Site{Responses: errorPageRules(l.t, "site", "4xx", "5xx"), Routes: l.routes(
-			Route{Farm: "web", Chain: l.chain(), Rules: intercept("404", "5xx")},
-			Route{Path: "/all", Rules: intercept("4xx")},
-			Route{Path: "/api", Rules: intercept()},
-			Route{Path: "/mixed", When: `!(header("Accept") contains "text/html")`, Rules: intercept()},
+			route.Route{Farm: "web", Chain: l.chain(), Rules: intercept("404", "5xx")},
+			route.Route{Path: "/all", Rules: intercept("4xx")},
+			route.Route{Path: "/api", Rules: intercept()},
+			route.Route{Path: "/mixed", When: `!(header("Accept") contains "text/html")`, Rules: intercept()},
 		)}
 	}
 	server := func(w http.ResponseWriter, r *http.Request) {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/proxy/route"
 )
 
 // A member's error counts as exactly one failure of that member, even if a retry hides it from the
@@ -96,7 +97,7 @@ func TestFailures(t *testing.T) {
 				} else {
 					l.addPhysical("web", "p", "http://127.0.0.1:8080")
 				}
-				s.Routes = l.routes(Route{Farm: "web", Chain: l.chain("order " + who), ErrorOn: tc.errorOn})
+				s.Routes = l.routes(route.Route{Farm: "web", Chain: l.chain("order " + who), ErrorOn: tc.errorOn})
 				l.serveAgent("front", frontAddr, s)
 				if tc.member != nil {
 					l.serveConns("127.0.0.1:8080", tc.member)
@@ -197,7 +198,7 @@ func TestErrorOnIsChecked(t *testing.T) {
 			{[]int{500, 499}, "route /: error_on has 499, want statuses from 500 to 599"},
 			{[]int{600}, "route /: error_on has 600, want statuses from 500 to 599"},
 		} {
-			_, err := NewRoutes([]Route{{Farm: "web", Chain: l.chain(), ErrorOn: tc.on}})
+			_, err := NewRoutes([]route.Route{{Farm: "web", Chain: l.chain(), ErrorOn: tc.on}})
 			if got := fmt.Sprint(err); got != tc.want && (err != nil || tc.want != "") {
 				t.Errorf("%v: %q, want %q", tc.on, got, tc.want)
 			}

@@ -23,6 +23,7 @@ import (
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/socket"
+	"backhand/proxy/route"
 )
 
 // An exchange object is reused for later requests. Resetting it must clear all state of the
@@ -156,7 +157,7 @@ func TestPanicReleasesCounters(t *testing.T) {
 				}
 				return time.Now()
 			},
-		}, &Site{Origins: []*Origin{o}, Routes: l.routes(Route{Path: "/", Farm: "web", Chain: chain})})
+		}, &Site{Origins: []*Origin{o}, Routes: l.routes(route.Route{Path: "/", Farm: "web", Chain: chain})})
 		l.listen(frontAddr, h, ServerConfig{})
 		t.Cleanup(h.pools.CloseIdle)
 		for _, at = range []string{"choose", "done", "now", "pump"} {
@@ -187,7 +188,7 @@ func TestPanicReleasesCounters(t *testing.T) {
 // addresses.
 func loopbackFront(t *testing.T, cfg ServerConfig, site *Site, members ...net.Addr) (*Handler, string) {
 	t.Helper()
-	routes, err := NewRoutes([]Route{{Farm: "web", Chain: emptyChain(t)}})
+	routes, err := NewRoutes([]route.Route{{Farm: "web", Chain: emptyChain(t)}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/proxy/route"
 )
 
 const authAddr = "10.0.1.1:80"
@@ -68,8 +69,8 @@ func (l *lab) addAuthService() *authService {
 	return s
 }
 
-func (l *lab) forwardAuth() *ForwardAuth {
-	return &ForwardAuth{
+func (l *lab) forwardAuth() *route.ForwardAuth {
+	return &route.ForwardAuth{
 		Farm: "auth", Chain: l.chain(), Host: "auth", Target: "/verify?x=1",
 		CopyHeaders: []string{"Remote-User", "Remote-Email", "X-Forwarded-Groups"},
 	}
@@ -77,11 +78,11 @@ func (l *lab) forwardAuth() *ForwardAuth {
 
 // siteWithAuth returns a site that requires forward authentication for /admin, except for
 // /admin/open.
-func (l *lab) siteWithAuth(a *ForwardAuth, more ...Route) *Site {
+func (l *lab) siteWithAuth(a *route.ForwardAuth, more ...route.Route) *Site {
 	return l.siteWithRoutes(append(more,
-		Route{Path: "/admin", Rules: Rules{ForwardAuth: a}},
-		Route{Path: "/admin/open", Rules: Rules{NoInherit: true}},
-		Route{Farm: "web"})...)
+		route.Route{Path: "/admin", Rules: route.Rules{ForwardAuth: a}},
+		route.Route{Path: "/admin/open", Rules: route.Rules{NoInherit: true}},
+		route.Route{Farm: "web"})...)
 }
 
 // inAuthLab runs f with a front and a member's agent that both use siteWithAuth. The member's
@@ -170,7 +171,7 @@ func TestForwardAuthBuildsTheSubrequestFromScratch(t *testing.T) {
 func TestForwardAuthEditsTheSubrequest(t *testing.T) {
 	inAuthLab(t, func(t *testing.T, l *lab, s *authService, h *Handler) {
 		a := l.forwardAuth()
-		a.RequestFields = []Field{{Name: "Host", Value: "{host}"}, {Name: "X-Original-URI", Value: "{uri}"}}
+		a.RequestFields = []route.Field{{Name: "Host", Value: "{host}"}, {Name: "X-Original-URI", Value: "{uri}"}}
 		h.SetSite(l.siteWithAuth(a))
 		body := l.get("/admin?a", annsSession).body
 		if r := s.takeRequests()[0]; r.Host != "example.com" || r.Header.Get("X-Original-Uri") != "/admin?a" || strings.Contains(body, "Original") {
@@ -375,13 +376,13 @@ func TestForwardAuthReachesEveryKindOfMember(t *testing.T) {
 func TestForwardAuthWithOtherRoutes(t *testing.T) {
 	inAuthLab(t, func(t *testing.T, l *lab, s *authService, h *Handler) {
 		h.SetSite(l.siteWithAuth(l.forwardAuth(),
-			Route{Path: "/en", Farm: "web", To: "/"},
-			Route{PathRegex: "^/old/(.*)", Farm: "web", To: "/admin/{path.1}"},
-			Route{Path: "/admin/down", Farm: "down"},
-			Route{Path: "/admin/office", Rules: Rules{Allow: networks("198.51.100.0/24")}},
-			Route{Path: "/admin/named", Rules: Rules{RequestFields: []Field{{Name: "X-Name", Value: "{header.Remote-User}"}}}},
-			Route{Host: []string{"example.com"}, Path: "/admin/twice", Rules: Rules{ForwardAuth: l.forwardAuth()}},
-			Route{Path: "/admin/twice", Rules: Rules{ForwardAuth: l.forwardAuth()}}))
+			route.Route{Path: "/en", Farm: "web", To: "/"},
+			route.Route{PathRegex: "^/old/(.*)", Farm: "web", To: "/admin/{path.1}"},
+			route.Route{Path: "/admin/down", Farm: "down"},
+			route.Route{Path: "/admin/office", Rules: route.Rules{Allow: networks("198.51.100.0/24")}},
+			route.Route{Path: "/admin/named", Rules: route.Rules{RequestFields: []route.Field{{Name: "X-Name", Value: "{header.Remote-User}"}}}},
+			route.Route{Host: []string{"example.com"}, Path: "/admin/twice", Rules: route.Rules{ForwardAuth: l.forwardAuth()}},
+			route.Route{Path: "/admin/twice", Rules: route.Rules{ForwardAuth: l.forwardAuth()}}))
 		l.setView("front", []node.FarmInfo{farmInfo("down", node.Standing{}, "web", "web")}, nil)
 		for _, path := range []string{"/en/admin/x", "/old/x", "/admin/down", "/admin/twice"} {
 			if r := l.get(path); r.StatusCode != 401 {
@@ -408,7 +409,7 @@ func TestForwardAuthAsksEachDifferentService(t *testing.T) {
 		lenient := l.forwardAuth()
 		lenient.Target = "/anyone"
 		h.SetSite(l.siteWithAuth(l.forwardAuth(),
-			Route{PathRegex: "^/old/(.*)", Farm: "web", To: "/admin/{path.1}", Rules: Rules{ForwardAuth: lenient}}))
+			route.Route{PathRegex: "^/old/(.*)", Farm: "web", To: "/admin/{path.1}", Rules: route.Rules{ForwardAuth: lenient}}))
 		s.respondWith(func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path != lenient.Target {
 				w.WriteHeader(http.StatusForbidden)
@@ -427,8 +428,8 @@ func TestForwardAuthAsksOnceForAllAttempts(t *testing.T) {
 		l.addPhysical("web", "good", "http://10.0.2.2")
 		l.serve("10.0.2.1:80", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(503) }))
 		l.serve("10.0.2.2:80", http.HandlerFunc(echo))
-		l.serveAgent("front", frontAddr, &Site{Routes: l.routes(Route{
-			Farm: "web", Chain: l.chain("order bad good"), RetryOn: []int{503}, Rules: Rules{ForwardAuth: l.forwardAuth()},
+		l.serveAgent("front", frontAddr, &Site{Routes: l.routes(route.Route{
+			Farm: "web", Chain: l.chain("order bad good"), RetryOn: []int{503}, Rules: route.Rules{ForwardAuth: l.forwardAuth()},
 		})})
 		r := l.get("/", annsSession)
 		if !slices.Equal(echoedHeader(r.body, "Remote-User"), []string{"ann"}) || l.outcome().Attempts != 2 || len(s.takeRequests()) != 1 {
@@ -439,7 +440,7 @@ func TestForwardAuthAsksOnceForAllAttempts(t *testing.T) {
 
 func TestForwardAuthPrecedesTheBody(t *testing.T) {
 	inAuthLab(t, func(t *testing.T, l *lab, s *authService, h *Handler) {
-		h.SetSite(l.siteWithAuth(l.forwardAuth(), Route{Path: "/admin/buffered", Rules: Rules{Buffer: BufferBoth}}))
+		h.SetSite(l.siteWithAuth(l.forwardAuth(), route.Route{Path: "/admin/buffered", Rules: route.Rules{Buffer: route.BufferBoth}}))
 		for _, path := range []string{"/admin", "/admin/buffered"} {
 			fields := []string{"Content-Length: 4", "Expect: 100-continue"}
 			if r := l.send(rawRequest("POST", path, fields...)); r.StatusCode != 401 {
@@ -541,7 +542,7 @@ func TestForwardAuthIsExplainedAndAudited(t *testing.T) {
 		if e.Status != 0 || !slices.Contains(e.Rules, want) || s.takeRequests() != nil {
 			t.Errorf("got %+v, or the service was asked", e)
 		}
-		bypasses := l.siteWithRoutes(Route{Farm: "web"}, Route{Host: []string{"a.test"}, Rules: Rules{ForwardAuth: l.forwardAuth()}}).Bypasses()
+		bypasses := l.siteWithRoutes(route.Route{Farm: "web"}, route.Route{Host: []string{"a.test"}, Rules: route.Rules{ForwardAuth: l.forwardAuth()}}).Bypasses()
 		if len(bypasses) != 1 || !slices.Equal(bypasses[0].Settings, []string{"forward_auth"}) {
 			t.Errorf("got the bypasses %+v", bypasses)
 		}
@@ -580,7 +581,7 @@ func TestForwardAuthChecksAHeldRequestWithItsOriginalHeaders(t *testing.T) {
 		f.publish()
 		a.CopyHeaders = []string{"Authorization", "Remote-User"}
 		reload := func() {
-			f.front.SetSite(l.siteWithRoutes(Route{Farm: "web", Rules: Rules{Hold: holdTime, ForwardAuth: a}}))
+			f.front.SetSite(l.siteWithRoutes(route.Route{Farm: "web", Rules: route.Rules{Hold: holdTime, ForwardAuth: a}}))
 			time.Sleep(time.Second)
 		}
 		reload()

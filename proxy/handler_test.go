@@ -19,6 +19,7 @@ import (
 	"backhand/gossip/node"
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/hop"
+	"backhand/proxy/route"
 )
 
 // startTwoAgents starts a front and one member agent whose origin echoes requests.
@@ -198,8 +199,8 @@ func TestLocalResponses(t *testing.T) {
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
 		h := l.serveAgent("front", frontAddr, &Site{
 			Routes: l.routes(
-				Route{Path: "/app", Farm: "web", Chain: l.chain()},
-				Route{Path: "/none", Farm: "nobody", Chain: l.chain()},
+				route.Route{Path: "/app", Farm: "web", Chain: l.chain()},
+				route.Route{Path: "/none", Farm: "nobody", Chain: l.chain()},
 			),
 			StatusPath: "/backhand/", Status: respondWithName("status"),
 		})
@@ -506,7 +507,7 @@ func TestSetSiteDoesNotAffectRequestsInFlight(t *testing.T) {
 		l.serve("127.0.0.1:8083", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { <-goOn; _, _ = io.WriteString(w, "late") }))
 		site := func(farm string) *Site {
 			return &Site{Routes: l.routes(
-				Route{Path: "/", Farm: farm, Chain: l.chain()}, Route{Path: "/gate", Farm: "gate", Chain: l.chain()},
+				route.Route{Path: "/", Farm: farm, Chain: l.chain()}, route.Route{Path: "/gate", Farm: "gate", Chain: l.chain()},
 			)}
 		}
 		h := l.serveAgent("front", frontAddr, site("old"))

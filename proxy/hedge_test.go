@@ -18,6 +18,7 @@ import (
 	"backhand/candidacy"
 	"backhand/gossip/node"
 	"backhand/proxy/internal/hedging"
+	"backhand/proxy/route"
 )
 
 var hedgeGets = flag.Int("hedge.gets", 600, "how many GETs each row of TestOneMemberOfElevenLags sends")
@@ -115,7 +116,7 @@ func (l *lab) sendAtRate(n int, every time.Duration, target string) (all []*Outc
 
 // hedgedSite returns a site that sends all requests to the farm web, with hedging enabled.
 func (l *lab) hedgedSite(steps ...string) *Site {
-	return &Site{Routes: l.routes(Route{Farm: "web", Chain: l.chain(steps...), Hedge: true})}
+	return &Site{Routes: l.routes(route.Route{Farm: "web", Chain: l.chain(steps...), Hedge: true})}
 }
 
 // fillHedgeBudget sends fast requests until the front's hedging budget, which grows with each
@@ -143,7 +144,7 @@ func TestOneMemberOfElevenLags(t *testing.T) {
 			t.Run(fmt.Sprintf("%s, hedge=%v", tc.name, !off), func(t *testing.T) {
 				inLab(t, func(t *testing.T, l *lab) {
 					l.reg = candidacy.Builtin()
-					route := Route{Farm: "web", Chain: l.chain(candidacy.DefaultChain()...), Hedge: !off}
+					route := route.Route{Farm: "web", Chain: l.chain(candidacy.DefaultChain()...), Hedge: !off}
 					members := l.startPacedFarm(11, tc.nodes, &Site{Routes: l.routes(route)})
 					if tc.takes == blackHole {
 						l.sendAtRate(100, time.Millisecond, "/") // opens the connections

@@ -22,6 +22,7 @@ import (
 	"backhand/gossip/node"
 	"backhand/proxy/internal/pool"
 	"backhand/proxy/internal/proxytest"
+	"backhand/proxy/route"
 )
 
 // lab is a test cluster on an in-memory network, inside a synctest bubble.
@@ -142,11 +143,11 @@ func (l *lab) chain(steps ...string) *candidacy.Chain {
 	return c
 }
 
-func (l *lab) routes(list ...Route) *Routes {
+func (l *lab) routes(list ...route.Route) *Routes {
 	l.t.Helper()
 	for i := range list {
 		if r := &list[i]; l.streams && r.Answer == 0 && r.Redirect == "" {
-			r.Buffer = BufferNone
+			r.Buffer = route.BufferNone
 		}
 	}
 	rs, err := NewRoutes(list)
@@ -159,11 +160,13 @@ func (l *lab) routes(list ...Route) *Routes {
 // webSite returns a site with one route, which sends all requests to the farm web and balances them
 // with the given steps.
 func (l *lab) webSite(steps ...string) *Site {
-	return &Site{Routes: l.routes(Route{Path: "/", Farm: "web", Chain: l.chain(steps...)})}
+	return &Site{Routes: l.routes(route.Route{Path: "/", Farm: "web", Chain: l.chain(steps...)})}
 }
 
 // streamingRoutes returns routes that only set buffer = false.
-func (l *lab) streamingRoutes() *Routes { return l.routes(Route{Rules: Rules{Buffer: BufferNone}}) }
+func (l *lab) streamingRoutes() *Routes {
+	return l.routes(route.Route{Rules: route.Rules{Buffer: route.BufferNone}})
+}
 
 func idOf(name string) node.ID {
 	var id node.ID

@@ -15,6 +15,7 @@ import (
 
 	"backhand/gossip/node"
 	"backhand/proxy/internal/hop"
+	"backhand/proxy/route"
 )
 
 const (
@@ -35,7 +36,7 @@ type holdFarm struct {
 // the front itself is the member, or "default" if in addition the route names no farm.
 func newHoldFarm(l *lab, kind string) *holdFarm {
 	f := &holdFarm{lab: l, site: new(Site)}
-	route := Route{Farm: "web", Chain: l.chain("shuffle"), Rules: Rules{Hold: holdTime}}
+	route := route.Route{Farm: "web", Chain: l.chain("shuffle"), Rules: route.Rules{Hold: holdTime}}
 	switch kind {
 	case "self", "default":
 		l.addNode("front", frontAddr, "web")
@@ -216,7 +217,7 @@ func TestHoldPrecedesFallbacks(t *testing.T) {
 func TestHoldIgnoresChainThatRejectsUsableMember(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		f := newHoldFarm(l, "static")
-		f.front.SetSite(&Site{Routes: l.routes(Route{Farm: "web", Chain: l.chain("none"), Rules: Rules{Hold: holdTime}})})
+		f.front.SetSite(&Site{Routes: l.routes(route.Route{Farm: "web", Chain: l.chain("none"), Rules: route.Rules{Hold: holdTime}})})
 		if res := l.get("/"); res.StatusCode != 503 || l.outcome().Hold != "" {
 			t.Errorf("status %d, outcome %+v", res.StatusCode, l.outcome())
 		}
@@ -298,17 +299,17 @@ func TestHoldEndsWhenClientLeaves(t *testing.T) {
 }
 
 func TestHoldSeesReload(t *testing.T) {
-	oncePerHour := Rate{Requests: 1, Per: time.Hour}
-	for want, rules := range map[int]Rules{200: {Rate: oncePerHour}, 403: {Allow: []netip.Prefix{}}, 413: {MaxBody: 5}} {
+	oncePerHour := route.Rate{Requests: 1, Per: time.Hour}
+	for want, rules := range map[int]route.Rules{200: {Rate: oncePerHour}, 403: {Allow: []netip.Prefix{}}, 413: {MaxBody: 5}} {
 		inLab(t, func(t *testing.T, l *lab) {
 			f := newHoldFarm(l, "static")
 			l.addPhysical("green", "g", "http://10.0.0.3:80")
 			l.serve("10.0.0.3:80", http.HandlerFunc(countBody))
 			f.publish()
 			chain := l.chain("shuffle")
-			f.front.SetSite(&Site{Routes: l.routes(Route{Farm: "web", Chain: chain, Rules: Rules{Hold: holdTime, Rate: oncePerHour}})})
+			f.front.SetSite(&Site{Routes: l.routes(route.Route{Farm: "web", Chain: chain, Rules: route.Rules{Hold: holdTime, Rate: oncePerHour}})})
 			done := f.start(postOf(10))
-			f.front.SetSite(&Site{Routes: l.routes(Route{Farm: "green", Chain: chain, Rules: rules})})
+			f.front.SetSite(&Site{Routes: l.routes(route.Route{Farm: "green", Chain: chain, Rules: rules})})
 			if res := <-done; res.StatusCode != want || (want == 200 && res.body != "10") || l.outcome().Held > time.Second {
 				t.Errorf("got %d %q after %v, want %d", res.StatusCode, res.body, l.outcome().Held, want)
 			}
@@ -321,7 +322,7 @@ func TestHoldAppliesNewBodyLimitToChunkedBody(t *testing.T) {
 		f := newHoldFarm(l, "static")
 		done := f.start(rawRequest("POST", "/", "Transfer-Encoding: chunked") + "a\n0123456789\n0\n\n")
 		f.wantHeld(1)
-		f.front.SetSite(&Site{Routes: l.routes(Route{Farm: "web", Chain: l.chain("shuffle"), Rules: Rules{MaxBody: 5}})})
+		f.front.SetSite(&Site{Routes: l.routes(route.Route{Farm: "web", Chain: l.chain("shuffle"), Rules: route.Rules{MaxBody: 5}})})
 		l.serve(heldOrigin, http.HandlerFunc(countBody))
 		if res := <-done; res.StatusCode != 413 {
 			t.Errorf("got %d %q, want 413", res.StatusCode, res.body)

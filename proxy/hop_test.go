@@ -22,6 +22,7 @@ import (
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/hop"
 	"backhand/proxy/internal/pool"
+	"backhand/proxy/route"
 )
 
 func TestCheckHopSender(t *testing.T) {
@@ -95,7 +96,7 @@ func TestAgentsOverTCP(t *testing.T) {
 			Services: []node.Service{{Farm: "web", Ready: true}},
 		},
 	}
-	routes, err := NewRoutes([]Route{{Farm: "web", Chain: emptyChain(t)}})
+	routes, err := NewRoutes([]route.Route{{Farm: "web", Chain: emptyChain(t)}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -184,7 +185,7 @@ func TestTLSMember(t *testing.T) {
 	defer srv.Close()
 	u, _ := url.Parse(srv.URL)
 	chain, _ := candidacy.NewRegistry().Parse(nil)
-	routes, err := NewRoutes([]Route{{Farm: "web", Chain: chain}})
+	routes, err := NewRoutes([]route.Route{{Farm: "web", Chain: chain}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -324,8 +325,8 @@ func TestOriginErrorIsReportedOverAHop(t *testing.T) {
 
 func TestHopNeverReachesTheStatusPage(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.startHopWithSite(l.siteWithRoutes(Route{Path: "/app", Farm: "web", To: "/", Rules: Rules{
-			RequestFields: []Field{{Name: "X-Forwarded-For"}, {Name: "Forwarded"}},
+		l.startHopWithSite(l.siteWithRoutes(route.Route{Path: "/app", Farm: "web", To: "/", Rules: route.Rules{
+			RequestFields: []route.Field{{Name: "X-Forwarded-For"}, {Name: "Forwarded"}},
 		}}), respondWithName("origin"))
 		for _, path := range []string{"/app/backhand", "/app/backhand/", "/app/%62ackhand/metrics"} {
 			if r := l.get(path); r.body != "origin" {

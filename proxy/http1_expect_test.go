@@ -8,6 +8,8 @@ import (
 	"net/http"
 	"testing"
 	"time"
+
+	"backhand/proxy/route"
 )
 
 func TestRefusedExpectAnnouncesClose(t *testing.T) {
@@ -34,7 +36,7 @@ func TestRefusedExpectAnnouncesClose(t *testing.T) {
 					}
 				}
 			})
-			l.serveAgent("front", frontAddr, l.siteWithRoutes(Route{Farm: "web"}, Route{Path: "/refused", Answer: 403}))
+			l.serveAgent("front", frontAddr, l.siteWithRoutes(route.Route{Farm: "web"}, route.Route{Path: "/refused", Answer: 403}))
 			c := l.conn(clientAddr, frontAddr)
 			write(t, c, "PUT "+tc.path+" HTTP/1.1\r\nHost: x\r\nAuthorization: NTLM hello\r\n"+
 				"Expect: 100-continue\r\n"+tc.framing+"\r\n\r\n")

@@ -18,6 +18,8 @@ import (
 	"github.com/gorilla/websocket"
 	"github.com/quic-go/quic-go"
 	"github.com/quic-go/quic-go/http3"
+
+	"backhand/proxy/route"
 )
 
 func TestHTTP3EndToEnd(t *testing.T) {
@@ -407,7 +409,7 @@ func TestHTTP3ConnAuthFallsBack(t *testing.T) {
 
 func TestHTTP3HopAndBan(t *testing.T) {
 	inLab(t, func(t *testing.T, base *lab) {
-		l := base.withHTTP3(base.startHopWithSite(base.siteWithRoutes(Route{Path: "/", Farm: "web"}), echo))
+		l := base.withHTTP3(base.startHopWithSite(base.siteWithRoutes(route.Route{Path: "/", Farm: "web"}), echo))
 		c := l.client()
 		_, got := fetch(c, l.request("PUT", "/", io.NopCloser(strings.NewReader("hello"))))
 		if !strings.Contains(got, "X-Forwarded-Proto: https\n") || !strings.Contains(got, "\n\nhello\n") {

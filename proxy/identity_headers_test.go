@@ -4,6 +4,8 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"backhand/proxy/route"
 )
 
 func TestIdentityHeadersAreRemovedOnRelatedSites(t *testing.T) {
@@ -18,15 +20,15 @@ func TestIdentityHeadersAreRemovedOnRelatedSites(t *testing.T) {
 			site, other := []string{"a.test", "*.a.test"}, []string{"other.test"}
 			const readsHeaders = `header("X-User") != "" or header("Remote-User") != ""`
 			l.startHopWithSite(l.siteWithRoutes(
-				Route{Host: site, Farm: "web"},
-				Route{Host: site, Path: "/admin", Rules: Rules{ForwardAuth: l.forwardAuth(), RequestFields: []Field{
+				route.Route{Host: site, Farm: "web"},
+				route.Route{Host: site, Path: "/admin", Rules: route.Rules{ForwardAuth: l.forwardAuth(), RequestFields: []route.Field{
 					{Name: "X-User", Value: value, Add: true}, {Name: "Cookie", Value: "user=" + value, Add: true},
 				}}},
-				Route{Host: site, Path: "/canary", Farm: "canary"},
-				Route{Host: site, When: readsHeaders, Answer: 418},
-				Route{Host: other, Farm: "other"},
-				Route{Host: other, Path: "/when", When: `header("Remote-User") != ""`, Answer: 418},
-				Route{Farm: "web"},
+				route.Route{Host: site, Path: "/canary", Farm: "canary"},
+				route.Route{Host: site, When: readsHeaders, Answer: 418},
+				route.Route{Host: other, Farm: "other"},
+				route.Route{Host: other, Path: "/when", When: `header("Remote-User") != ""`, Answer: 418},
+				route.Route{Farm: "web"},
 			), echo)
 			for url, want := range map[string]struct{ status, forged int }{
 				"a.test/": {200, 0}, "a.test/admin": {200, 0}, "WWW.a.test./canary": {200, 0}, "192.0.2.1/": {200, 0},

@@ -18,6 +18,7 @@ import (
 
 	hosts "backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
+	"backhand/proxy/route"
 )
 
 // loopbackProxy is a front with one static server, over real sockets.
@@ -37,7 +38,7 @@ func newLoopbackProxy(t *testing.T, s *Site, member func(net.Conn)) *loopbackPro
 	snap := node.NewSnapshot(node.Parts{Taken: time.Now(), Live: node.NewLiveSet(), Physicals: []node.Physical{
 		{Farm: "web", Name: "p", URL: mustURL("http://" + origin.Addr().String())},
 	}})
-	routes, err := NewRoutes([]Route{{Farm: "web", Chain: emptyChain(t)}})
+	routes, err := NewRoutes([]route.Route{{Farm: "web", Chain: emptyChain(t)}})
 	if err != nil {
 		t.Fatal(err)
 	}

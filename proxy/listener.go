@@ -6,12 +6,13 @@ import (
 	"net/netip"
 
 	"backhand/proxy/internal/router"
+	"backhand/proxy/route"
 )
 
 // Listener holds the per-listener settings that affect routing and responses.
 type Listener struct {
 	Name string // matches ServerConfig.Name
-	Port uint16 // for Route.Listen; 0: none
+	Port uint16 // for route.Route.Listen; 0: none
 	TLS  bool
 	// BehindTLS declares that TLS ends in front of the listener, so its requests count as https.
 	BehindTLS bool
@@ -22,7 +23,7 @@ type Listener struct {
 	// ClientCAs verify client certificates for routes that require one. nil accepts none.
 	ClientCAs *x509.CertPool
 	// ResponseFields are header rules that precede the route's. Invalid ones are skipped.
-	ResponseFields []Field
+	ResponseFields []route.Field
 	// Status and StatusAllow replace those of the Site, unless they are nil.
 	Status      http.Handler
 	StatusAllow []netip.Prefix
@@ -39,9 +40,9 @@ type listener struct {
 // newListeners compiles only the listeners that affect requests. Most sites have none.
 func newListeners(s *Site) (list []listener) {
 	for _, l := range s.Listeners {
-		compiled := listener{l, router.OuterRules("listen", Route{Rules: Rules{ResponseFields: l.ResponseFields}}), nil}
+		compiled := listener{l, router.OuterRules("listen", route.Route{Rules: route.Rules{ResponseFields: l.ResponseFields}}), nil}
 		if l.ToHTTPS {
-			compiled.httpsRules = router.OuterRules("listen", Route{Redirect: RedirectHTTPS})
+			compiled.httpsRules = router.OuterRules("listen", route.Route{Redirect: route.RedirectHTTPS})
 		}
 		if l.NoClients || l.ToHTTPS || l.BehindTLS || l.ClientCAs != nil || compiled.headerRules != nil ||
 			l.Status != nil || s.Routes.compiled().NamesPort(l.Port) {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"backhand/gossip/node"
+	"backhand/proxy/route"
 )
 
 func TestLoadFilterNeverClosesASite(t *testing.T) {
@@ -35,7 +36,7 @@ func TestLoadFilterNeverClosesASite(t *testing.T) {
 					}
 					l.serve(addr, respondWithName(name))
 				}
-				route := Route{Farm: "web", Chain: builtinChain(t, strings.Split(c.chain, "; ")...), WhenEmpty: c.whenEmpty}
+				route := route.Route{Farm: "web", Chain: builtinChain(t, strings.Split(c.chain, "; ")...), WhenEmpty: c.whenEmpty}
 				l.serveAgent("front", frontAddr, &Site{Routes: l.routes(route)})
 				res := l.send(rawRequest(method, "/", "Content-Length: 0", "Cookie: "+c.cookie))
 				if got := fmt.Sprint(res.StatusCode, " ", res.body); !strings.HasPrefix(got, c.want) {
@@ -50,7 +51,7 @@ func TestLoadFilterKeepsSessionsFromTheLocalOrigin(t *testing.T) {
 	for cookie, want := range map[string]string{"PHPSESSID=0a000002": "primary", "a=b": "replica"} {
 		inLab(t, func(t *testing.T, l *lab) {
 			l.serve("10.0.0.2:8000", respondWithName("primary"))
-			startReplica(l, Route{Chain: builtinChain(t, "byStat load1 <0", "bySession", "auto")})
+			startReplica(l, route.Route{Chain: builtinChain(t, "byStat load1 <0", "bySession", "auto")})
 			if res := l.send(rawRequest("GET", "/", "Cookie: "+cookie)); res.body != want {
 				t.Errorf("%s: got %d %.20q, want %s", cookie, res.StatusCode, res.body, want)
 			}

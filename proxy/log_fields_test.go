@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"backhand/proxy/route"
 )
 
 func TestLogFieldsRecordNamedHeaders(t *testing.T) {
@@ -19,9 +21,9 @@ func TestLogFieldsRecordNamedHeaders(t *testing.T) {
 			w.Header().Set("Content-Length", "200000")
 			_, _ = io.WriteString(w, strings.Repeat("x", 200000)) // overwrites the headers' buffer
 		}))
-		edits := []Field{{Name: "Server"}, {Name: "X-Member", Value: "{member}"}}
+		edits := []route.Field{{Name: "Server"}, {Name: "X-Member", Value: "{member}"}}
 		l.serveAgent("front", frontAddr, &Site{
-			Routes:     l.routes(Route{Farm: "web", Chain: l.chain(), Rules: Rules{ResponseFields: edits}}),
+			Routes:     l.routes(route.Route{Farm: "web", Chain: l.chain(), Rules: route.Rules{ResponseFields: edits}}),
 			StatusPath: "/status/", Status: respondWithName("ok"),
 			Log: &LogFields{
 				RequestHeaders:  []string{"x-long", "x-exact", "cookie", "x-missing"},

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"backhand/proxy/route"
 )
 
 const rightPassword = "sésame: 1" // of the users in usersFile
@@ -70,7 +72,7 @@ func TestRateByUserLimitsOnlyWrongPasswords(t *testing.T) {
 				if kind == "users" {
 					rules.ForwardAuth, rules.Users, basic = nil, usersFile, "Authorization: Basic "
 				}
-				l.startHopWithSite(l.siteWithRoutes(Route{Answer: 200, Rules: rules}), echo)
+				l.startHopWithSite(l.siteWithRoutes(route.Route{Answer: 200, Rules: rules}), echo)
 				right := basic + "sha1:" + rightPassword
 				l.wantAdmitted(10, 401, office, "Remote-User: forged#")
 				l.wantAdmitted(10, 401, office, basic+"sha1:") // as git sends it
@@ -98,7 +100,7 @@ func TestRateByUserWithSessionsAndTokens(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		service, rules := l.addAuthService(), hourlyRate(2, "user")
 		rules.ForwardAuth = l.forwardAuth()
-		l.startHopWithSite(l.siteWithRoutes(Route{Farm: "web", Rules: rules}), echo)
+		l.startHopWithSite(l.siteWithRoutes(route.Route{Farm: "web", Rules: rules}), echo)
 		respondWithStatus := func(status int) {
 			service.respondWith(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(status) })
 		}
@@ -134,9 +136,9 @@ func TestOutcomeNamesTheUser(t *testing.T) {
 		withToken := l.forwardAuth()
 		withToken.CopyHeaders, withToken.Login = []string{"X-User-Token"}, "/login"
 		l.startHopWithSite(l.siteWithAuth(l.forwardAuth(),
-			Route{Path: "/token", Rules: Rules{ForwardAuth: withToken}},
-			Route{Path: "/users", Rules: Rules{Users: usersFile}},
-			Route{Path: "/lost", Rules: Rules{Users: usersFile + ".lost"}},
+			route.Route{Path: "/token", Rules: route.Rules{ForwardAuth: withToken}},
+			route.Route{Path: "/users", Rules: route.Rules{Users: usersFile}},
+			route.Route{Path: "/lost", Rules: route.Rules{Users: usersFile + ".lost"}},
 		), func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.RawQuery == "refuse" {
 				w.WriteHeader(http.StatusUnauthorized)

@@ -10,6 +10,7 @@ import (
 
 	"backhand/gossip/node"
 	"backhand/proxy/internal/headers"
+	"backhand/proxy/route"
 )
 
 // loopEntry returns the CDN-Loop entry that the named node adds to a request for the farm web.
@@ -69,17 +70,17 @@ func TestReturningRequests(t *testing.T) {
 				l.serve("10.0.0.9:8080", l.returningProxy(&rounds, tc.next))
 				l.serve("10.0.0.9:8081", respondWithName("tool"))
 				l.farms = []node.FarmInfo{{Name: "down", Forwards: node.Forwards{Down: node.Forward{Farm: "auth"}}}}
-				routes := []Route{
+				routes := []route.Route{
 					{Farm: "auth"},
 					{Path: "/tool", Farm: "tool"},
 					{Path: "/down", Farm: "down"},
 					{Path: "/ping", Answer: 204},
-					{Path: "/login", Farm: "tool", Rules: Rules{ForwardAuth: l.forwardAuth()}},
+					{Path: "/login", Farm: "tool", Rules: route.Rules{ForwardAuth: l.forwardAuth()}},
 				}
 				farms, origins := []string{"tool", "auth"}, []*Origin{newTestOrigin("tool", "10.0.0.9:8081"), newTestOrigin("auth", "10.0.0.9:8080")}
 				for i := range headers.MaxPasses + 1 {
 					farm := fmt.Sprint("f", i)
-					routes = append(routes, Route{Path: "/" + farm, Farm: farm})
+					routes = append(routes, route.Route{Path: "/" + farm, Farm: farm})
 					farms, origins = append(farms, farm), append(origins, newTestOrigin(farm, "10.0.0.9:8080"))
 				}
 				l.addNode("front", frontAddr)

@@ -14,6 +14,7 @@ import (
 
 	"backhand/gossip/node"
 	"backhand/proxy/internal/failure"
+	"backhand/proxy/route"
 )
 
 // serveRaw starts an origin that writes the given response and closes the connection. If the
@@ -142,7 +143,7 @@ func TestCrashBehindAgentIsAnAttempt(t *testing.T) {
 				counters = append(counters, l.serveRaw(originAt(i), ""))
 				l.serveAgent(name, agentAt(i), &Site{Origins: []*Origin{newTestOrigin("web", originAt(i))}})
 			}
-			route, want := Route{Farm: "web", Chain: l.chain()}, 3
+			route, want := route.Route{Farm: "web", Chain: l.chain()}, 3
 			if kind == "held" { // the hold setting allows one more round of attempts
 				route.Hold, want = time.Minute, 6
 			}

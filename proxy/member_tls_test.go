@@ -23,6 +23,7 @@ import (
 	"backhand/proxy/internal/certtest"
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/pool"
+	"backhand/proxy/route"
 )
 
 // siteCerts holds self-signed certificates for the host names of one server.
@@ -62,7 +63,7 @@ func (s *siteCerts) write(t *testing.T, dir string) {
 func startFrontFor(t *testing.T, url string, reach Reach) (addr string, live *node.Live, h *Handler) {
 	t.Helper()
 	snap := node.NewSnapshot(node.Parts{Taken: time.Now(), Live: node.NewLiveSet(), Physicals: []node.Physical{{Farm: "web", Name: "p", URL: mustURL(url)}}})
-	routes, err := NewRoutes([]Route{{Farm: "web", Chain: emptyChain(t)}})
+	routes, err := NewRoutes([]route.Route{{Farm: "web", Chain: emptyChain(t)}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"backhand/gossip/finding"
+	"backhand/proxy/route"
 )
 
 func connLimitFindings(h *Handler) (text string) {
@@ -98,9 +99,9 @@ func TestForwardAuthRepliesStayWithinTheirShare(t *testing.T) {
 
 func TestRoutesWithOneLabelKeepSeparateRatesAcrossReloads(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		once := Rules{Rate: Rate{Requests: 1, Per: time.Hour}}
-		site := l.siteWithRoutes(Route{Farm: "web"},
-			Route{When: `path == "/a"`, Rules: once}, Route{When: `path == "/b"`, Rules: once})
+		once := route.Rules{Rate: route.Rate{Requests: 1, Per: time.Hour}}
+		site := l.siteWithRoutes(route.Route{Farm: "web"},
+			route.Route{When: `path == "/a"`, Rules: once}, route.Route{When: `path == "/b"`, Rules: once})
 		h := l.startHopWithSite(site, echo)
 		first := l.get("/a").StatusCode
 		h.SetSite(site)

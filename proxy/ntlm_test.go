@@ -16,6 +16,7 @@ import (
 
 	"backhand/gossip/node"
 	"backhand/proxy/internal/pool"
+	"backhand/proxy/route"
 )
 
 // connAuthServer returns a web server with connection-based authentication, like NTLM. A login
@@ -410,10 +411,10 @@ func TestConnAuthInAllTopologies(t *testing.T) {
 		field string
 	}{
 		{"a fallback farm", func(l *lab, s *Site) {
-			s.Routes = l.routes(Route{Path: "/", Farm: "old", Chain: l.chain("shuffle")})
+			s.Routes = l.routes(route.Route{Path: "/", Farm: "old", Chain: l.chain("shuffle")})
 		}, func() []node.FarmInfo { return []node.FarmInfo{farmInfo("old", off, "web", "")} }, "A: b"},
 		{"a fallback URL", func(l *lab, s *Site) {
-			s.Routes = l.routes(Route{Path: "/", Farm: "old", Chain: l.chain("shuffle")})
+			s.Routes = l.routes(route.Route{Path: "/", Farm: "old", Chain: l.chain("shuffle")})
 		}, func() []node.FarmInfo { return []node.FarmInfo{farmInfo("old", off, "http://127.0.0.1:8080/", "")} }, "A: b"},
 		{"a cookie that names the member", func(_ *lab, s *Site) { s.Cookie = testCookie() }, nil, "stick"},
 		{"our own origin, without a route", func(_ *lab, s *Site) {
@@ -455,7 +456,7 @@ func TestConnAuthInAllTopologies(t *testing.T) {
 // If the member has closed the connection, the request uses a new one and the client logs in again.
 func TestConnAuthAfterConnectionClosed(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.startLoginFarm(func(s *Site) { s.Routes = l.routes(Route{Path: "/", Farm: "web", Chain: l.chain("order q p")}) })
+		l.startLoginFarm(func(s *Site) { s.Routes = l.routes(route.Route{Path: "/", Farm: "web", Chain: l.chain("order q p")}) })
 		l.serveConns("127.0.0.1:8081", func(n int, c net.Conn, r *bufio.Reader) {
 			go func() { time.Sleep(5 * time.Second); _ = c.Close() }()
 			connAuthServer("q")(n, c, r)

@@ -26,15 +26,15 @@ type Outcome struct {
 	// one.
 	Hedge string
 
-	// Hold is the result of [Rules.Hold]: "released", "expired", "canceled" (by the client or the
+	// Hold is the result of [route.Rules.Hold]: "released", "expired", "canceled" (by the client or the
 	// total timeout), "full" (too many were waiting), or "" if the farm had a usable member. It is
 	// "session" if the request has only waited for the member with its session.
 	Hold string
 	Held time.Duration // the time that it waited, which is part of Wait and Took
-	// Retry404 is the result of [Rules.Retry404]: "found", "missing", "limited" (by the rate), or ""
+	// Retry404 is the result of [route.Rules.Retry404]: "found", "missing", "limited" (by the rate), or ""
 	// if there was nothing to repeat.
 	Retry404 string
-	// Copy is "outage" or "crowd" if the client got a copy (see [Rules.KeepCopies]), and "fetch" for
+	// Copy is "outage" or "crowd" if the client got a copy (see [route.Rules.KeepCopies]), and "fetch" for
 	// the handler's own request. In an outage, ReplacedStatus is what the client would have got.
 	Copy           string
 	ReplacedStatus int

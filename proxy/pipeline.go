@@ -8,6 +8,7 @@ import (
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/hop"
 	"backhand/proxy/internal/router"
+	"backhand/proxy/route"
 )
 
 // selectRules sets x.rules to the filters' view of the request, with the rules that apply to it.
@@ -61,9 +62,9 @@ func (x *exchange) applyRules(identity *router.IdentityHeaders, checksDestinatio
 		err = x.admitDestination()
 	}
 	x.routeLimits = hop.RouteLimits{MaxBody: r.MaxBody, ResponseHeaderTimeout: r.ResponseHead}
-	if b := Buffering(r.Buffer); b != "" && !x.isDuplex() {
-		x.buffersRequest, x.buffersResponse = b == BufferBoth || b == BufferRequest, b == BufferBoth || b == BufferResponse
-		x.streamsRequest = b == BufferNone
+	if b := route.Buffering(r.Buffer); b != "" && !x.isDuplex() {
+		x.buffersRequest, x.buffersResponse = b == route.BufferBoth || b == route.BufferRequest, b == route.BufferBoth || b == route.BufferResponse
+		x.streamsRequest = b == route.BufferNone
 	}
 	r.Site = nil  // it grows with the routes; see site.routed
 	x.updateNow() // a filter may have blocked

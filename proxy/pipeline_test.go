@@ -15,6 +15,7 @@ import (
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/router"
+	"backhand/proxy/route"
 )
 
 // ticketGuard is an access rule that exists only in this test. It uses every part of the filter
@@ -62,9 +63,9 @@ func (h ticketHolder) EditResponse(_ *filter.Request, res *filter.Response) {
 // another access rule, because only the router's own tests can add a kind of rule.
 func siteWithTickets(l *lab) (*Site, ticketGuard) {
 	site := l.siteWithRoutes(
-		Route{Name: "tickets", Path: "/a", Rules: Rules{ClientCert: true}},
-		Route{PathRegex: "^/old/(.*)", Farm: "web", To: "/a/{path.1}"},
-		Route{Farm: "web"},
+		route.Route{Name: "tickets", Path: "/a", Rules: route.Rules{ClientCert: true}},
+		route.Route{PathRegex: "^/old/(.*)", Farm: "web", To: "/a/{path.1}"},
+		route.Route{Farm: "web"},
 	)
 	guard := ticketGuard{make(chan error, 1)}
 	rule := router.AppendRules(nil, nil, site.Routes.set.All()[:1], 0)[0]

@@ -5,6 +5,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"backhand/proxy/route"
 )
 
 func TestSlowAuthenticationDoesNotExceedARate(t *testing.T) {
@@ -17,14 +19,14 @@ func TestSlowAuthenticationDoesNotExceedARate(t *testing.T) {
 					}
 					checkLogin(w, r)
 				})
-				rate := Rate{Requests: 2, Per: time.Second}
-				routes := []Route{{Farm: "web", Rules: Rules{
+				rate := route.Rate{Requests: 2, Per: time.Second}
+				routes := []route.Route{{Farm: "web", Rules: route.Rules{
 					ForwardAuth: l.forwardAuth(), Rate: rate, RateBy: "user", RateShared: kind == "cluster",
 				}}}
 				if kind == "destination" {
-					routes = []Route{
-						{Farm: "web", Rules: Rules{ForwardAuth: l.forwardAuth()}},
-						{Path: "/api", Rules: Rules{Rate: rate}},
+					routes = []route.Route{
+						{Farm: "web", Rules: route.Rules{ForwardAuth: l.forwardAuth()}},
+						{Path: "/api", Rules: route.Rules{Rate: rate}},
 						{Path: "/en", Farm: "web", To: "/"},
 					}
 				}

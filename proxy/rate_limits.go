@@ -2,7 +2,7 @@ package proxy
 
 import "context"
 
-// RatePeers carries the counts of rate limits with Rules.RateShared between agents.
+// RatePeers carries the counts of rate limits with route.Rules.RateShared between agents.
 type RatePeers interface {
 	// SendingKey returns the number of the key for new notes.
 	SendingKey() uint8

@@ -7,10 +7,12 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"backhand/proxy/route"
 )
 
-func hourlyRate(n int, by string) Rules {
-	return Rules{Rate: Rate{Requests: n, Per: time.Hour}, RateBy: by}
+func hourlyRate(n int, by string) route.Rules {
+	return route.Rules{Rate: route.Rate{Requests: n, Per: time.Hour}, RateBy: by}
 }
 
 func TestRateKeySpellingsShareABucket(t *testing.T) {
@@ -21,7 +23,7 @@ func TestRateKeySpellingsShareABucket(t *testing.T) {
 			"Cookie: my_sid=a; my_sid=k1|Cookie: my_sid=b\nCookie: my%5Fsid=k1"},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
-			h := l.startHopWithSite(l.siteWithRoutes(Route{Farm: "web", Rules: hourlyRate(1, by)}), echo)
+			h := l.startHopWithSite(l.siteWithRoutes(route.Route{Farm: "web", Rules: hourlyRate(1, by)}), echo)
 			want := func(status int, client, fields string) {
 				t.Helper()
 				if r := l.getAsHTTPS(client, "/", strings.Split(fields, "\n")...); r.StatusCode != status {
@@ -55,7 +57,7 @@ func TestRateByKeyAddsToTheLimitByAddress(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		byAddress, byKey := hourlyRate(4, ""), hourlyRate(2, "header:K")
 		byAddress.RateHeaders, byKey.RateHeaders = true, true
-		h := l.startHopWithSite(l.siteWithRoutes(Route{Farm: "web", Rules: byAddress}, Route{Path: "/api", Rules: byKey}), echo)
+		h := l.startHopWithSite(l.siteWithRoutes(route.Route{Farm: "web", Rules: byAddress}, route.Route{Path: "/api", Rules: byKey}), echo)
 		for i, want := range []string{"a 200 2 1 1800", "a 200 2 0 3600", "a 429 2 0 3600", "b 200 4 0 3600", "c 429 4 0 3600"} {
 			r := l.get("/api", "K: "+want[:1])
 			if got := want[:2] + describeQuota(r.StatusCode, r.Header); got != want {
@@ -78,7 +80,7 @@ func TestRateHeadersOverHTTP2AndFromTheApplication(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		rules := hourlyRate(3, "")
 		rules.RateHeaders = true
-		l.startHopWithSite(l.siteWithRoutes(Route{Farm: "web", Rules: rules}), func(w http.ResponseWriter, r *http.Request) {
+		l.startHopWithSite(l.siteWithRoutes(route.Route{Farm: "web", Rules: rules}), func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("X-RateLimit-Limit", "99")
 			w.Header().Set("X-RateLimit-Remaining", r.URL.RawQuery)
 		})
@@ -107,8 +109,8 @@ func (p directPeers) Send(note []byte) int {
 
 func TestSharedRatesMatchRoutesInAnyOrder(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		route := func(name, condition string, n int) Route {
-			r := Route{Name: name, When: condition, Answer: 204, Rules: hourlyRate(n, "")}
+		route := func(name, condition string, n int) route.Route {
+			r := route.Route{Name: name, When: condition, Answer: 204, Rules: hourlyRate(n, "")}
 			r.RateShared = true
 			return r
 		}
@@ -134,7 +136,7 @@ func FuzzRateBy(f *testing.F) {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		_, err := NewRoutes([]Route{{Answer: 204, Rules: hourlyRate(1, text)}})
+		_, err := NewRoutes([]route.Route{{Answer: 204, Rules: hourlyRate(1, text)}})
 		if (err == nil) != (CheckRateBy(text) == nil) {
 			t.Errorf("NewRoutes and CheckRateBy disagree: %v", err)
 		}

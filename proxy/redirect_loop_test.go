@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"backhand/proxy/route"
 )
 
 // forEachTopology runs test in two topologies: with the web server directly behind the front, and
@@ -98,7 +100,7 @@ func TestRedirectLoopIsReportedAndClears(t *testing.T) {
 
 func TestRedirectLoopOfARoute(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.serveAgent("front", frontAddr, &Site{Routes: l.routes(Route{Redirect: "http://example.com"})})
+		l.serveAgent("front", frontAddr, &Site{Routes: l.routes(route.Route{Redirect: "http://example.com"})})
 		l.sendRepeatedly(1, rawRequest("GET", "/"))
 		l.wantLoop("http://example.com")
 		time.Sleep(11 * time.Minute)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/proxy/route"
 )
 
 // greedyObserver recruits all requests for the member named new.
@@ -44,7 +45,7 @@ func TestChainMayOverruleARecruitment(t *testing.T) {
 				l.addNode(name, addr, "web").Direct = true
 				l.serve(addr, respondWithName(name))
 			}
-			h := l.serveAgent("front", frontAddr, &Site{Routes: l.routes(Route{Farm: "web", Chain: builtinChain(t, tc.chain...)})})
+			h := l.serveAgent("front", frontAddr, &Site{Routes: l.routes(route.Route{Farm: "web", Chain: builtinChain(t, tc.chain...)})})
 			h.SetReleaseObserver(greedyObserver{})
 			for range 4 {
 				if got := l.send(tc.request).body; got != tc.want {

@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 	"weak"
+
+	"backhand/proxy/route"
 )
 
 // longRequests lists the kinds of client activity that can last across a reload. See holdRequest.
@@ -68,11 +70,11 @@ func newLargeSite(l *lab) (_ *Site, retained func() []string) {
 		allowed = append(allowed, netip.PrefixFrom(netip.AddrFrom4([4]byte{192, 0, byte(i), 0}), 25))
 	}
 	site := l.siteWithRoutes(
-		Route{Farm: "web", Rules: Rules{Deny: denied, Allow: allowed, ForwardAuth: l.forwardAuth()}},
-		Route{Path: "/chain", Chain: l.chain()},
-		Route{Path: "/prefix", Farm: "web", To: "/"},
-		Route{Path: "/captures", PathRegex: "^/captures/(.*)", Farm: "web", To: "/{path.1}"},
-		Route{Path: "/unused", Farm: "web"},
+		route.Route{Farm: "web", Rules: route.Rules{Deny: denied, Allow: allowed, ForwardAuth: l.forwardAuth()}},
+		route.Route{Path: "/chain", Chain: l.chain()},
+		route.Route{Path: "/prefix", Farm: "web", To: "/"},
+		route.Route{Path: "/captures", PathRegex: "^/captures/(.*)", Farm: "web", To: "/{path.1}"},
+		route.Route{Path: "/unused", Farm: "web"},
 	)
 	deny, allow := weak.Make(&denied[0]), weak.Make(&allowed[0])
 	set, other := weak.Make(site.Routes.compiled().Networks()[0].Denied), weak.Make(site.Routes.set.All()[4])

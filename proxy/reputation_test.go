@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/proxy/route"
 )
 
 const (
@@ -88,25 +89,25 @@ func isReloadPage(r reply) bool { return strings.Contains(r.body, "location.relo
 
 // No combination of features may change the page, retry the request or blame the member.
 func TestReloadPageWithOtherFeatures(t *testing.T) {
-	features := map[string]func(*lab, *Site, *Route){
-		"error pages": func(l *lab, s *Site, _ *Route) {
+	features := map[string]func(*lab, *Site, *route.Route){
+		"error pages": func(l *lab, s *Site, _ *route.Route) {
 			s.Responses = errorPageRules(l.t, "site", "5xx")
 			s.Responses.InterceptErrors = new(true)
 		},
-		"header rules": func(_ *lab, _ *Site, r *Route) {
-			r.ResponseFields = []Field{
+		"header rules": func(_ *lab, _ *Site, r *route.Route) {
+			r.ResponseFields = []route.Field{
 				{Name: "Content-Security-Policy", Value: "img-src *"}, {Name: "Cache-Control", Value: "max-age=60"},
 			}
-			r.RequestFields = []Field{{Name: "Sec-Fetch-Site", Value: "same-origin"}}
+			r.RequestFields = []route.Field{{Name: "Sec-Fetch-Site", Value: "same-origin"}}
 		},
-		"compression": func(_ *lab, _ *Site, r *Route) { r.Responses = &ResponseRules{Compress: []string{"gzip"}} },
-		"retry_on":    func(_ *lab, _ *Site, r *Route) { r.RetryOn = []int{503} },
-		"hedge":       func(_ *lab, _ *Site, r *Route) { r.Hedge = true },
-		"hold":        func(_ *lab, _ *Site, r *Route) { r.Hold = time.Minute },
-		"retry_404":   func(_ *lab, _ *Site, r *Route) { r.Retry404 = new(true) },
-		"rewrite":     func(_ *lab, _ *Site, r *Route) { r.To = "/app/" },
-		"allow":       func(_ *lab, _ *Site, r *Route) { r.Allow = []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0")} },
-		"when_empty":  func(_ *lab, _ *Site, r *Route) { r.WhenEmpty = "any" },
+		"compression": func(_ *lab, _ *Site, r *route.Route) { r.Responses = &route.ResponseRules{Compress: []string{"gzip"}} },
+		"retry_on":    func(_ *lab, _ *Site, r *route.Route) { r.RetryOn = []int{503} },
+		"hedge":       func(_ *lab, _ *Site, r *route.Route) { r.Hedge = true },
+		"hold":        func(_ *lab, _ *Site, r *route.Route) { r.Hold = time.Minute },
+		"retry_404":   func(_ *lab, _ *Site, r *route.Route) { r.Retry404 = new(true) },
+		"rewrite":     func(_ *lab, _ *Site, r *route.Route) { r.To = "/app/" },
+		"allow":       func(_ *lab, _ *Site, r *route.Route) { r.Allow = []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0")} },
+		"when_empty":  func(_ *lab, _ *Site, r *route.Route) { r.WhenEmpty = "any" },
 	}
 	for seed := range uint64(8) {
 		random := rand.New(rand.NewPCG(seed, 0))
@@ -117,7 +118,7 @@ func TestReloadPageWithOtherFeatures(t *testing.T) {
 			}
 		}
 		site := func(l *lab) *Site {
-			s, r := reloadingSite(l), Route{Farm: "web", Chain: l.chain()}
+			s, r := reloadingSite(l), route.Route{Farm: "web", Chain: l.chain()}
 			for _, name := range chosen {
 				features[name](l, s, &r)
 			}

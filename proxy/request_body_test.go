@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/proxy/route"
 )
 
 // refuseAsAgent simulates an agent that refuses every request at once, without reading the body.
@@ -149,7 +150,7 @@ func TestSilentClients(t *testing.T) {
 			l.addPhysical("web", "p", "http://127.0.0.1:8080")
 			l.serve("127.0.0.1:8080", http.HandlerFunc(echo))
 			l.serveAgent("front", frontAddr, &Site{
-				Routes:     l.routes(Route{Host: []string{"x"}, Farm: "web", Chain: l.chain()}),
+				Routes:     l.routes(route.Route{Host: []string{"x"}, Farm: "web", Chain: l.chain()}),
 				StatusPath: "/backhand/", Status: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}),
 			})
 			c, start := l.conn(clientAddr, frontAddr), time.Now()

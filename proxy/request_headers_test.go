@@ -17,6 +17,7 @@ import (
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/headers"
+	"backhand/proxy/route"
 )
 
 // X-Forwarded-Port appears once and has the port that the client used, however the request is
@@ -240,10 +241,10 @@ func TestStepsThatReadHeadersDoNotAllocate(t *testing.T) {
 func TestRawUTF8PassesAndObeysAccessRules(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.serve(localOriginAddr, http.HandlerFunc(echo))
-		closed := Rules{Allow: []netip.Prefix{}}
+		closed := route.Rules{Allow: []netip.Prefix{}}
 		l.startFrontAndMember(&Site{Routes: l.routes(
-			Route{Farm: "web", Chain: l.chain()}, Route{Path: "/büro", Rules: closed},
-			Route{Path: "/caf%C3%A9", Rules: closed}, Route{Files: []string{"ö*"}, Rules: closed},
+			route.Route{Farm: "web", Chain: l.chain()}, route.Route{Path: "/büro", Rules: closed},
+			route.Route{Path: "/caf%C3%A9", Rules: closed}, route.Route{Files: []string{"ö*"}, Rules: closed},
 		)}, Reach{})
 		for target, want := range map[string]int{
 			"/größe/voilà?q=größe": 200, "/?latin1=gr\xf6\xdfe": 200,

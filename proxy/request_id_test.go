@@ -11,6 +11,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"backhand/proxy/route"
 )
 
 var generatedID = regexp.MustCompile(`^[0-9a-f]{32}$`)
@@ -52,10 +54,10 @@ func TestRequestIDIsSharedByRetriesAndSubrequests(t *testing.T) {
 			l.addLoggingAgent("a", 0, "web", closeConnection)
 			l.addLoggingAgent("b", 1, "web", echo)
 			l.addLoggingAgent("auth", 2, "auth", respondWithName("ok"))
-			id := []Field{{Name: "X-Id", Value: "{id}"}}
-			l.serveAgent("front", frontAddr, &Site{Routes: l.routes(Route{
+			id := []route.Field{{Name: "X-Id", Value: "{id}"}}
+			l.serveAgent("front", frontAddr, &Site{Routes: l.routes(route.Route{
 				Farm: "web", Chain: l.chain("order a b"),
-				Rules: Rules{ForwardAuth: l.forwardAuth(), RequestFields: id, ResponseFields: id},
+				Rules: route.Rules{ForwardAuth: l.forwardAuth(), RequestFields: id, ResponseFields: id},
 			})})
 			tr := l.h2cClient()
 			if proto == "HTTP/1.1" {
@@ -177,16 +179,16 @@ func TestErrorResponsesShowRequestID(t *testing.T) {
 		})
 		pages := errorPageRules(t, "page", "5xx")
 		pages.InterceptErrors = new(true)
-		header := func(f Field) Rules { return Rules{ResponseFields: []Field{f}} }
+		header := func(f route.Field) route.Rules { return route.Rules{ResponseFields: []route.Field{f}} }
 		l.serveAgent("front", frontAddr, &Site{Routes: l.routes(
-			Route{Farm: "web", Chain: l.chain()},
-			Route{Path: "/empty", Farm: "none", Chain: l.chain()},
-			Route{Path: "/answer", Answer: 404},
-			Route{Path: "/redirect", Redirect: "/"},
-			Route{Path: "/page", Rules: Rules{Responses: pages}},
-			Route{Path: "/set", Rules: header(Field{Name: "x-request-id", Value: "{id}"})},
-			Route{Path: "/add", Rules: header(Field{Name: "X-Request-Id", Value: "{id}", Add: true})},
-			Route{Path: "/remove", Rules: header(Field{Name: "X-Request-Id"})},
+			route.Route{Farm: "web", Chain: l.chain()},
+			route.Route{Path: "/empty", Farm: "none", Chain: l.chain()},
+			route.Route{Path: "/answer", Answer: 404},
+			route.Route{Path: "/redirect", Redirect: "/"},
+			route.Route{Path: "/page", Rules: route.Rules{Responses: pages}},
+			route.Route{Path: "/set", Rules: header(route.Field{Name: "x-request-id", Value: "{id}"})},
+			route.Route{Path: "/add", Rules: header(route.Field{Name: "X-Request-Id", Value: "{id}", Add: true})},
+			route.Route{Path: "/remove", Rules: header(route.Field{Name: "X-Request-Id"})},
 		)})
 		for _, c := range []struct {
 			method, target, header string

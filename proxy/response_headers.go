@@ -2,7 +2,7 @@ package proxy
 
 import (
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/errorpage"
+	"backhand/proxy/errorpage"
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/headers"

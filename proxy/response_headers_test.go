@@ -11,6 +11,7 @@ import (
 
 	"backhand/candidacy"
 	"backhand/proxy/internal/hop"
+	"backhand/proxy/route"
 )
 
 // respondWithStatus responds with the status code given in the query. It includes headers that a
@@ -35,12 +36,12 @@ func TestResponseHeadersOfEachSource(t *testing.T) {
 		pages := errorPageRules(l.t, "site", "5xx")
 		pages.InterceptErrors = new(true)
 		return &Site{
-			Responses: pages, Listeners: []Listener{{ResponseFields: []Field{{Name: "X-Listener", Value: "1"}}}},
+			Responses: pages, Listeners: []Listener{{ResponseFields: []route.Field{{Name: "X-Listener", Value: "1"}}}},
 			Routes: l.routes(
-				Route{Path: "/public", Farm: "web", To: "/app", Chain: l.chain("addSession"), Rules: Rules{
-					ResponseFields: []Field{{Name: "X-Route", Value: "{method}"}},
+				route.Route{Path: "/public", Farm: "web", To: "/app", Chain: l.chain("addSession"), Rules: route.Rules{
+					ResponseFields: []route.Field{{Name: "X-Route", Value: "{method}"}},
 				}},
-				Route{Path: "/public/closed", Rules: Rules{Allow: []netip.Prefix{}}},
+				route.Route{Path: "/public/closed", Rules: route.Rules{Allow: []netip.Prefix{}}},
 			),
 		}
 	}
@@ -82,7 +83,7 @@ func TestResponseHeadersOfEachSource(t *testing.T) {
 
 func TestHeaderRulesApplyToEarlyHints(t *testing.T) {
 	site := func(l *lab) *Site {
-		return l.siteWithRoutes(Route{Path: "/", Farm: "web", Rules: Rules{ResponseFields: []Field{
+		return l.siteWithRoutes(route.Route{Path: "/", Farm: "web", Rules: route.Rules{ResponseFields: []route.Field{
 			{Name: "Link", Regex: "http://localhost"},
 			{Name: "X-Removed"},
 			{Name: "X-Debug-*"},

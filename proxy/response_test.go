@@ -18,6 +18,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"backhand/gossip/node"
+	"backhand/proxy/route"
 )
 
 // HTTP/1.1 and HTTP/2 clients receive the complete response through one or two agents: all headers,
@@ -141,7 +142,7 @@ func TestALongResponseHoldsNoSnapshot(t *testing.T) {
 				}))
 				l.addPhysical("web", "p", "http://127.0.0.1:8081")
 				l.addPhysical("web", "q", "http://127.0.0.1:8082")
-				h := l.serveAgent("front", frontAddr, &Site{Routes: l.routes(Route{
+				h := l.serveAgent("front", frontAddr, &Site{Routes: l.routes(route.Route{
 					Path: "/", Farm: "web", Chain: l.chain("order p"), RetryOn: row.retryOn,
 				})})
 				farm, other := weak.Make(h.cfg.Snapshot().Farm("web")), weak.Make(findMember(h, "q"))

@@ -12,6 +12,7 @@ import (
 	"backhand/candidacy"
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
+	"backhand/proxy/route"
 )
 
 // versionFarm is a front with retry_404 and its members m0, m1 and so on, which it tries in order.
@@ -60,11 +61,11 @@ func newVersionFarm(l *lab, kind, spec string) *versionFarm {
 			l.serveAgent(fmt.Sprint("m", i), fmt.Sprintf("10.0.0.%d:80", 100+i), &Site{Origins: []*Origin{o}})
 		}
 	}
-	route := Route{Farm: "web", Chain: l.chain(order)}
-	route.Retry404 = new(true)
-	withPage := Route{Path: "/page", Rules: Rules{Responses: errorPageRules(l.t, "page", "404")}}
+	r := route.Route{Farm: "web", Chain: l.chain(order)}
+	r.Retry404 = new(true)
+	withPage := route.Route{Path: "/page", Rules: route.Rules{Responses: errorPageRules(l.t, "page", "404")}}
 	withPage.Responses.InterceptErrors, withPage.Responses.InterceptStatuses = new(true), []string{"404"}
-	l.serveAgent("front", frontAddr, &Site{Routes: l.routes(route, withPage)})
+	l.serveAgent("front", frontAddr, &Site{Routes: l.routes(r, withPage)})
 	return f
 }
 
@@ -190,10 +191,10 @@ func TestRetry404KeepsStickySession(t *testing.T) {
 			if errs != nil {
 				t.Fatal(errs)
 			}
-			l.handler["front"].SetSite(&Site{Routes: l.routes(Route{Farm: "web", Chain: chain})})
+			l.handler["front"].SetSite(&Site{Routes: l.routes(route.Route{Farm: "web", Chain: chain})})
 			cookies := l.get("/").Cookies()
 			session := cookies[len(cookies)-1]
-			l.handler["front"].SetSite(&Site{Routes: l.routes(Route{Farm: "web", Chain: sticky, Rules: Rules{Retry404: new(true)}})})
+			l.handler["front"].SetSite(&Site{Routes: l.routes(route.Route{Farm: "web", Chain: sticky, Rules: route.Rules{Retry404: new(true)}})})
 			res := l.get("/app.js", "Cookie: "+session.Name+"="+session.Value)
 			if got := fmt.Sprint(res.StatusCode, " ", res.body, " ", res.Header["Set-Cookie"]); got != want {
 				t.Errorf("repeat with status %s: got %q, want %q", spec, got, want)
@@ -257,9 +258,9 @@ func TestAssetsAreRetriedByDefault(t *testing.T) {
 			inLab(t, func(t *testing.T, l *lab) {
 				newVersionFarm(l, kind, tc.spec)
 				chain := l.chain("order m0 m1 m2")
-				l.handler["front"].SetSite(&Site{Routes: l.routes(Route{Farm: "web", Chain: chain},
-					Route{Path: "/rewritten/", To: "/", Farm: "web", Chain: chain},
-					Route{Path: "/off/", Rules: Rules{Retry404: new(false)}})})
+				l.handler["front"].SetSite(&Site{Routes: l.routes(route.Route{Farm: "web", Chain: chain},
+					route.Route{Path: "/rewritten/", To: "/", Farm: "web", Chain: chain},
+					route.Route{Path: "/off/", Rules: route.Rules{Retry404: new(false)}})})
 				if res := l.send(tc.request); fmt.Sprint(res.StatusCode, " ", res.body) != tc.want {
 					t.Errorf("%s, %s, %.24q: got %d %q, want %s", tc.spec, kind, tc.request, res.StatusCode, res.body, tc.want)
 				}

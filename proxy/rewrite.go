@@ -67,7 +67,7 @@ func (x *exchange) memberPathError(d *decision) error {
 
 // rewriteResponseURLs maps Location, Content-Location, Refresh and Set-Cookie in a final or 101
 // response, but not Link or the body. A URL with the client's host keeps its host and scheme. Its
-// path is mapped if it starts with Route.To, even if it was meant for another route.
+// path is mapped if it starts with route.Route.To, even if it was meant for another route.
 func (x *exchange) rewriteResponseURLs() {
 	res, rewrites := &x.res.Section, x.rewrittenPath != nil || x.at.memberPath() != ""
 	if (!res.Has(h1.Location) && !res.Has(h1.ContentLocation) && !res.Has(h1.Refresh) && !rewrites) ||

@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"backhand/proxy/route"
 )
 
 func TestRewriteLocationModes(t *testing.T) {
@@ -42,14 +44,14 @@ func TestRewriteLocationModes(t *testing.T) {
 			"false":  sent,
 		} {
 			for _, member := range []string{"app1", "www1"} {
-				base := Route{Path: "/git", To: "/", Farm: "web", Chain: l.chain("order " + member)}
+				base := route.Route{Path: "/git", To: "/", Farm: "web", Chain: l.chain("order " + member)}
 				own, overridden := base, base
 				own.RewriteLocation = mode
 				if mode != "" {
 					overridden.RewriteLocation = "false"
 				}
-				narrower := Route{Name: "narrower", Path: "/git", When: `method == "GET"`, Rules: Rules{RewriteLocation: mode}}
-				for _, routes := range [][]Route{{own}, {overridden, narrower}} {
+				narrower := route.Route{Name: "narrower", Path: "/git", When: `method == "GET"`, Rules: route.Rules{RewriteLocation: mode}}
+				for _, routes := range [][]route.Route{{own}, {overridden, narrower}} {
 					h.SetSite(&Site{Routes: l.routes(routes...)})
 					for path, want := range byPath {
 						got := l.get("/git" + path).Header

@@ -15,6 +15,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"backhand/gossip/node"
+	"backhand/proxy/route"
 )
 
 // The path in a static server's URL is prepended to the request path, after any rewrite by the
@@ -52,7 +53,7 @@ func TestMemberPathIsPrepended(t *testing.T) {
 			{"a node", "www1", "", "/public/x?y", "/public/x?y"},
 			{"a node on a route that rewrites", "www1", "/reports", "/public/x?y", "/reports/x?y"},
 		} {
-			rt := Route{Farm: "web", Chain: l.chain("order " + tc.member)}
+			rt := route.Route{Farm: "web", Chain: l.chain("order " + tc.member)}
 			if tc.to != "" {
 				rt.Path, rt.To = "/public", tc.to
 			}
@@ -142,7 +143,7 @@ func TestRedirectToAMemberWithAPath(t *testing.T) {
 		l.addNode("front", frontAddr)
 		l.addPhysical("web", "app", "http://127.0.0.1:8081/app")
 		chain := l.chain("redirect other.example")
-		h := l.serveAgent("front", frontAddr, &Site{Routes: l.routes(Route{Farm: "web", Chain: chain})})
+		h := l.serveAgent("front", frontAddr, &Site{Routes: l.routes(route.Route{Farm: "web", Chain: chain})})
 		if got := l.get("/../x"); got.StatusCode != 400 {
 			t.Errorf("a path that leads above it: got %d, Location %q", got.StatusCode, got.Header.Get("Location"))
 		}
@@ -151,7 +152,7 @@ func TestRedirectToAMemberWithAPath(t *testing.T) {
 			{"/public/x?y", "http://other.example/app/reports/x?y", "/app/reports/x"},
 		} {
 			h.SetSite(&Site{Routes: l.routes(
-				Route{Path: "/plain", Farm: "web", Chain: chain}, Route{Path: "/public", To: "/reports", Farm: "web", Chain: chain},
+				route.Route{Path: "/plain", Farm: "web", Chain: chain}, route.Route{Path: "/public", To: "/reports", Farm: "web", Chain: chain},
 			)})
 			if got := l.get(tc.target); got.StatusCode != 302 || got.Header.Get("Location") != tc.to {
 				t.Errorf("%s: got %d, Location %q; want %q", tc.target, got.StatusCode, got.Header.Get("Location"), tc.to)
@@ -202,8 +203,8 @@ func TestMemberPathIsRemovedFromResponseURLs(t *testing.T) {
 			}},
 		} {
 			h.SetSite(&Site{Routes: l.routes(
-				Route{Path: "/public", To: "/reports", Farm: "web", Chain: l.chain("order " + tc.member)},
-				Route{Path: "/plain", Farm: "web", Chain: l.chain("order " + tc.member)},
+				route.Route{Path: "/public", To: "/reports", Farm: "web", Chain: l.chain("order " + tc.member)},
+				route.Route{Path: "/plain", Farm: "web", Chain: l.chain("order " + tc.member)},
 			)})
 			got := l.get(tc.target)
 			for field := range answer {
@@ -231,7 +232,7 @@ func TestMembersPathAllocatesNothing(t *testing.T) {
 				}
 			}
 		})
-		routes, err := NewRoutes([]Route{{Farm: "web", To: tc.to, Chain: emptyChain(t)}})
+		routes, err := NewRoutes([]route.Route{{Farm: "web", To: tc.to, Chain: emptyChain(t)}})
 		if err != nil {
 			t.Fatal(err)
 		}

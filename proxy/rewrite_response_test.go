@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"backhand/proxy/route"
 )
 
 // On a route that rewrites the request path, the URLs in all response headers are mapped back to
@@ -47,8 +49,8 @@ func TestResponseURLsAreRewritten(t *testing.T) {
 				plain.Set("Location", "http://example.com/app/x")
 			}
 			h.SetSite(&Site{Routes: l.routes(
-				Route{Path: "/public", To: "/app", Farm: "web", Chain: l.chain("order " + name)},
-				Route{Path: "/plain", Farm: "web", Chain: l.chain("order " + name)},
+				route.Route{Path: "/public", To: "/app", Farm: "web", Chain: l.chain("order " + name)},
+				route.Route{Path: "/plain", Farm: "web", Chain: l.chain("order " + name)},
 			)})
 			for target, want := range map[string]http.Header{"/public/x": mapped, "/plain": plain} {
 				got := l.get(target)
@@ -70,7 +72,7 @@ func TestResponseURLsAreRewrittenBehindAProxy(t *testing.T) {
 		l.serve("127.0.0.1:8081", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Location", "http://web/app/x")
 		}))
-		s := &Site{Routes: l.routes(Route{Path: "/public", To: "/app", Farm: "web", Chain: l.chain()})}
+		s := &Site{Routes: l.routes(route.Route{Path: "/public", To: "/app", Farm: "web", Chain: l.chain()})}
 		s.Trusted = []netip.Prefix{netip.MustParsePrefix(clientAddr + "/32")}
 		l.serveAgent("front", frontAddr, s)
 		for host, want := range map[string]string{
@@ -105,8 +107,8 @@ func TestRedirectsPointToTheProxy(t *testing.T) {
 			s := &Site{
 				Origins: []*Origin{newTestOrigin("own", "127.0.0.1:8080")},
 				Routes: l.routes(
-					Route{Path: "/docs", Farm: "web", Chain: l.chain("order " + member)},
-					Route{Path: "/d", To: "/docs", Farm: "web", Chain: l.chain("order " + member)},
+					route.Route{Path: "/docs", Farm: "web", Chain: l.chain("order " + member)},
+					route.Route{Path: "/d", To: "/docs", Farm: "web", Chain: l.chain("order " + member)},
 				),
 				Trusted: []netip.Prefix{netip.MustParsePrefix(clientAddr + "/32")},
 			}

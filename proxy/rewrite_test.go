@@ -14,12 +14,13 @@ import (
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/router"
 	"backhand/proxy/internal/urlpath"
+	"backhand/proxy/route"
 )
 
 // rewriteRoutes returns a route table with one route, which rewrites the first given path
 // prefix to the second.
 func rewriteRoutes(t testing.TB, path, to string) *Routes {
-	rs, err := NewRoutes([]Route{{Path: path, To: to, Farm: "web", Chain: emptyChain(t)}})
+	rs, err := NewRoutes([]route.Route{{Path: path, To: to, Farm: "web", Chain: emptyChain(t)}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -90,7 +91,7 @@ func TestRewrittenPaths(t *testing.T) {
 
 func TestRoutesThatCannotRewrite(t *testing.T) {
 	for _, to := range []string{"app", "http://web/app", "/a?b", "/a#b", "/a b", "/a/../b", "/./a", "/a/%2e%2e", "/é", "/100%", "/a\\b"} {
-		_, err := NewRoutes([]Route{{Path: "/x", To: to, Farm: "web", Chain: emptyChain(t)}})
+		_, err := NewRoutes([]route.Route{{Path: "/x", To: to, Farm: "web", Chain: emptyChain(t)}})
 		if err == nil || !strings.Contains(err.Error(), "invalid target path") {
 			t.Errorf("%q: %v", to, err)
 		}
@@ -110,7 +111,7 @@ func TestAthena11HostOfAFarmIsReplacedAndThePathKept(t *testing.T) {
 		}))
 		// The routes correspond to Apache's "ProxyPass /reports/ http://farm_one/reports/".
 		l.serveAgent("front", frontAddr, &Site{Routes: l.routes(
-			Route{Path: "/reports/", To: "/reports/", Farm: "farm_one", Chain: l.chain()},
+			route.Route{Path: "/reports/", To: "/reports/", Farm: "farm_one", Chain: l.chain()},
 		)})
 		for _, tc := range []struct{ what, answer, want string }{
 			{"a member", "http://127.0.0.1:8081/reports/y?z", "http://example.com/reports/y?z"},
@@ -148,8 +149,8 @@ func TestRewritingForAllMembers(t *testing.T) {
 		site := func(own string) *Site {
 			return &Site{
 				Routes: l.routes(
-					Route{Path: "/public", To: "/app", Farm: "web", Chain: l.chain("shuffle")},
-					Route{Path: "/app", To: "/twice", Farm: "web", Chain: l.chain("shuffle")},
+					route.Route{Path: "/public", To: "/app", Farm: "web", Chain: l.chain("shuffle")},
+					route.Route{Path: "/app", To: "/twice", Farm: "web", Chain: l.chain("shuffle")},
 				),
 				Origins: []*Origin{newTestOrigin("web", own)},
 			}
@@ -158,7 +159,7 @@ func TestRewritingForAllMembers(t *testing.T) {
 		l.serveAgent("www1", "10.0.0.2:80", site("127.0.0.1:8080"))
 		for _, name := range []string{"front", "www1", "app1", "app2"} {
 			s := site("127.0.0.1:8079")
-			s.Routes = l.routes(Route{Path: "/public", To: "/app", Farm: "web", Chain: l.chain("order " + name)})
+			s.Routes = l.routes(route.Route{Path: "/public", To: "/app", Farm: "web", Chain: l.chain("order " + name)})
 			h.SetSite(s)
 			for what, req := range map[string]string{
 				"a request":            rawRequest("GET", "/public/a%2Fb?x=1"),
@@ -181,8 +182,8 @@ func TestPathEscapingTheRouteIsRejected(t *testing.T) {
 		l.addPhysical("web", "app1", "http://127.0.0.1:8081")
 		l.serve("127.0.0.1:8081", http.HandlerFunc(echo))
 		h := l.serveAgent("front", frontAddr, &Site{Routes: l.routes(
-			Route{Path: "/", To: "/app", Farm: "web", Chain: l.chain()},
-			Route{Path: "/plain", Farm: "web", Chain: l.chain()},
+			route.Route{Path: "/", To: "/app", Farm: "web", Chain: l.chain()},
+			route.Route{Path: "/plain", Farm: "web", Chain: l.chain()},
 		)})
 		for target, want := range map[string]int{
 			"/x/../y": 200, "/../y": 400, "/x/%2e%2e/%2e%2e/y": 400, "/..;/y": 400, "/plain/x/..;/y": 200, "/..%2fy": 400,
@@ -210,7 +211,7 @@ func TestRedirectOfARouteThatRewrites(t *testing.T) {
 		h := l.serveAgent("front", frontAddr, &Site{})
 		for name, want := range map[string]string{"www1": "http://other.example/public/x?y", "app1": "http://other.example/app/x?y"} {
 			h.SetSite(&Site{Routes: l.routes(
-				Route{Path: "/public", To: "/app", Farm: "web", Chain: l.chain("order "+name, "redirect other.example")},
+				route.Route{Path: "/public", To: "/app", Farm: "web", Chain: l.chain("order "+name, "redirect other.example")},
 			)})
 			if got := l.get("/public/x?y"); got.StatusCode != 302 || got.Header.Get("Location") != want {
 				t.Errorf("%s: got %d, Location %q, want %q", name, got.StatusCode, got.Header.Get("Location"), want)

@@ -3,6 +3,8 @@ package proxy
 import (
 	"net/netip"
 	"testing"
+
+	"backhand/proxy/route"
 )
 
 func TestRequestsAreReportedUnderServingRoute(t *testing.T) {
@@ -10,19 +12,19 @@ func TestRequestsAreReportedUnderServingRoute(t *testing.T) {
 	others := []netip.Prefix{netip.MustParsePrefix("203.0.113.0/24")}
 	for _, tc := range []struct {
 		name   string
-		added  []Route
+		added  []route.Route
 		want   string
 		status int
 	}{
-		{"host rule", []Route{{Host: []string{"example.com"}, Rules: Rules{Deny: others}}}, "shop", 200},
-		{"path rule", []Route{{Name: "rule", Path: "/a", Rules: Rules{MaxBody: 9}}}, "shop", 200},
-		{"condition", []Route{{When: `method == "GET"`, Rules: Rules{Deny: others}}}, "shop", 200},
-		{"only a name", []Route{{Name: "area", Path: "/a"}}, "area", 200},
-		{"own chain", []Route{{Name: "own", Path: "/a"}}, "own", 200},
-		{"HTTPS", []Route{{Name: "secure", Path: "/a", Redirect: RedirectHTTPS}}, "secure", 308},
-		{"rejection", []Route{
-			{Name: "passes", Path: "/a/b", Rules: Rules{Deny: others}},
-			{Name: "rejects", Path: "/a", Rules: Rules{Deny: client}},
+		{"host rule", []route.Route{{Host: []string{"example.com"}, Rules: route.Rules{Deny: others}}}, "shop", 200},
+		{"path rule", []route.Route{{Name: "rule", Path: "/a", Rules: route.Rules{MaxBody: 9}}}, "shop", 200},
+		{"condition", []route.Route{{When: `method == "GET"`, Rules: route.Rules{Deny: others}}}, "shop", 200},
+		{"only a name", []route.Route{{Name: "area", Path: "/a"}}, "area", 200},
+		{"own chain", []route.Route{{Name: "own", Path: "/a"}}, "own", 200},
+		{"HTTPS", []route.Route{{Name: "secure", Path: "/a", Redirect: route.RedirectHTTPS}}, "secure", 308},
+		{"rejection", []route.Route{
+			{Name: "passes", Path: "/a/b", Rules: route.Rules{Deny: others}},
+			{Name: "rejects", Path: "/a", Rules: route.Rules{Deny: client}},
 		}, "rejects", 403},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
@@ -31,7 +33,7 @@ func TestRequestsAreReportedUnderServingRoute(t *testing.T) {
 			}
 			l.addPhysical("web", "m", "http://"+agentAt(0))
 			l.serve(agentAt(0), respondWithName("m"))
-			routes := append(tc.added, Route{Name: "shop", Farm: "web", Chain: l.chain()})
+			routes := append(tc.added, route.Route{Name: "shop", Farm: "web", Chain: l.chain()})
 			h := l.serveAgent("front", frontAddr, &Site{Routes: l.routes(routes...)})
 			if res, o := l.get("/a/b"), l.outcome(); o.Route != tc.want || res.StatusCode != tc.status {
 				t.Errorf("%s: %d under %q, want %d under %q", tc.name, res.StatusCode, o.Route, tc.status, tc.want)

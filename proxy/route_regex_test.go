@@ -7,16 +7,18 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"backhand/proxy/route"
 )
 
 func TestRegexRewriteAppliesOnceThroughTwoAgents(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.startHopWithSite(l.siteWithRoutes(
-			Route{PathRegex: `^/a/(.*)$`, Farm: "web", To: "/a/x/{path.1}?v={path.1}&{query}"},
-			Route{PathRegex: `^/any/(.*)$`, Farm: "web", To: "/{path.1}"},
-			Route{PathRegex: `^/$`, Farm: "web", To: "/index.html"},
-			Route{PathRegex: `^/old/(\d+)$`, Redirect: "/new/{path.1}", Answer: 301},
-			Route{Path: "/a/chain", Chain: l.chain()},
+			route.Route{PathRegex: `^/a/(.*)$`, Farm: "web", To: "/a/x/{path.1}?v={path.1}&{query}"},
+			route.Route{PathRegex: `^/any/(.*)$`, Farm: "web", To: "/{path.1}"},
+			route.Route{PathRegex: `^/$`, Farm: "web", To: "/index.html"},
+			route.Route{PathRegex: `^/old/(\d+)$`, Redirect: "/new/{path.1}", Answer: 301},
+			route.Route{Path: "/a/chain", Chain: l.chain()},
 		), func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Location", "/a/x/y")
 			_, _ = io.WriteString(w, r.RequestURI)
@@ -41,22 +43,22 @@ func TestRegexRewriteAppliesOnceThroughTwoAgents(t *testing.T) {
 
 func TestRegexRewriteKeepsAccessRulesOfItsTarget(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		office := Rules{Allow: networks("203.0.113.0/28")}
+		office := route.Rules{Allow: networks("203.0.113.0/28")}
 		front := l.startHopWithSite(l.siteWithRoutes(
-			Route{Farm: "web"},
-			Route{PathRegex: `^/x/(.*)`, Farm: "web", To: "/{path.1}"},
-			Route{PathRegex: `^/do/(.*)`, Farm: "web", To: "/?do={path.1}"},
-			Route{PathRegex: `^/open/(.*)`, Farm: "web", To: "/{path.1}", Rules: Rules{NoInherit: true}},
-			Route{Path: "/admin", Rules: office},
-			Route{Path: "/admin/old", Redirect: "/"},
-			Route{Path: "/admin/logo", Farm: "web", To: "/logo"},
-			Route{Path: "/other", Farm: "other", Rules: office},
-			Route{Path: "/staff", Farm: "web", To: "/internal", Rules: office},
-			Route{PathRegex: `^/r/(.*)`, Farm: "web", To: "/reports/{path.1}", Rules: office},
-			Route{Files: []string{"*.sql"}, Answer: 403},
-			Route{When: `query("do") == "delete"`, Answer: 403},
-			Route{Path: "/once", Rules: Rules{Rate: Rate{Requests: 1, Per: time.Hour}}},
-			Route{Path: "/once", PathRegex: `^/once/(.*)`, Farm: "web", To: "/once/x/{path.1}", Rules: Rules{Rate: Rate{Requests: 1, Per: time.Hour}}},
+			route.Route{Farm: "web"},
+			route.Route{PathRegex: `^/x/(.*)`, Farm: "web", To: "/{path.1}"},
+			route.Route{PathRegex: `^/do/(.*)`, Farm: "web", To: "/?do={path.1}"},
+			route.Route{PathRegex: `^/open/(.*)`, Farm: "web", To: "/{path.1}", Rules: route.Rules{NoInherit: true}},
+			route.Route{Path: "/admin", Rules: office},
+			route.Route{Path: "/admin/old", Redirect: "/"},
+			route.Route{Path: "/admin/logo", Farm: "web", To: "/logo"},
+			route.Route{Path: "/other", Farm: "other", Rules: office},
+			route.Route{Path: "/staff", Farm: "web", To: "/internal", Rules: office},
+			route.Route{PathRegex: `^/r/(.*)`, Farm: "web", To: "/reports/{path.1}", Rules: office},
+			route.Route{Files: []string{"*.sql"}, Answer: 403},
+			route.Route{When: `query("do") == "delete"`, Answer: 403},
+			route.Route{Path: "/once", Rules: route.Rules{Rate: route.Rate{Requests: 1, Per: time.Hour}}},
+			route.Route{Path: "/once", PathRegex: `^/once/(.*)`, Farm: "web", To: "/once/x/{path.1}", Rules: route.Rules{Rate: route.Rate{Requests: 1, Per: time.Hour}}},
 		), respondWithName("web"))
 		for target, want := range map[string]int{
 			"/x/a": 200, "/x/other": 200, "/open/admin": 200, "/do/view": 200, "/once/a": 200,
@@ -85,13 +87,13 @@ func TestRegexRewriteKeepsAccessRulesOfItsTarget(t *testing.T) {
 func TestRegexRewriteKeepsDenyRuleDespiteException(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.startHopWithSite(l.siteWithRoutes(
-			Route{Farm: "web"},
-			Route{PathRegex: `^/x/(.*)`, Farm: "web", To: "/{path.1}"},
-			Route{PathRegex: `^/secret/old`, Redirect: "/", Rules: Rules{NoInherit: true}},
-			Route{PathRegex: `^/secret/logo`, Farm: "web", To: "/logo", Rules: Rules{NoInherit: true}},
-			Route{PathRegex: `^/secret/public`, Farm: "web", Rules: Rules{NoInherit: true}},
-			Route{PathRegex: `^/secret/a`, Farm: "web"},
-			Route{PathRegex: `^/secret/`, Answer: 403},
+			route.Route{Farm: "web"},
+			route.Route{PathRegex: `^/x/(.*)`, Farm: "web", To: "/{path.1}"},
+			route.Route{PathRegex: `^/secret/old`, Redirect: "/", Rules: route.Rules{NoInherit: true}},
+			route.Route{PathRegex: `^/secret/logo`, Farm: "web", To: "/logo", Rules: route.Rules{NoInherit: true}},
+			route.Route{PathRegex: `^/secret/public`, Farm: "web", Rules: route.Rules{NoInherit: true}},
+			route.Route{PathRegex: `^/secret/a`, Farm: "web"},
+			route.Route{PathRegex: `^/secret/`, Answer: 403},
 		), respondWithName("web"))
 		for target, want := range map[string]int{
 			"/secret/old": 308, "/secret/logo": 200, "/secret/public": 200, "/secret/a": 403,
@@ -109,10 +111,10 @@ func TestRegexRewriteKeepsDenyRuleDespiteException(t *testing.T) {
 func TestRegexRewriteKeepsRulesAroundAnotherRewrite(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.startHopWithSite(l.siteWithRoutes(
-			Route{Farm: "web"},
-			Route{PathRegex: `^/x/(.*)`, Farm: "web", To: "/{path.1}"},
-			Route{Path: "/staff", Rules: Rules{Allow: networks("203.0.113.0/28")}},
-			Route{Path: "/staff/r", PathRegex: `^/staff/r/(.*)`, Farm: "web", To: "/reports/{path.1}"},
+			route.Route{Farm: "web"},
+			route.Route{PathRegex: `^/x/(.*)`, Farm: "web", To: "/{path.1}"},
+			route.Route{Path: "/staff", Rules: route.Rules{Allow: networks("203.0.113.0/28")}},
+			route.Route{Path: "/staff/r", PathRegex: `^/staff/r/(.*)`, Farm: "web", To: "/reports/{path.1}"},
 		), respondWithName("web"))
 		for target, want := range map[string]int{"/staff/r/a": 403, "/x/reports/a": 403, "/x/a": 200} {
 			if got := l.get(target).StatusCode; got != want {

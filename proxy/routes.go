@@ -6,6 +6,7 @@ import (
 
 	"backhand/proxy/internal/hedging"
 	"backhand/proxy/internal/router"
+	"backhand/proxy/route"
 )
 
 // Routes is an immutable routing table.
@@ -19,7 +20,7 @@ type Routes struct {
 // Precedence is by port, then exact host, wildcard host (longest first), longest path, file
 // patterns, condition, and finally list order. As an exception, a route with an Answer of 400 or
 // more and patterns or a condition precedes longer paths.
-func NewRoutes(list []Route) (*Routes, error) {
+func NewRoutes(list []route.Route) (*Routes, error) {
 	set, err := router.Compile(list, newServiceFarm)
 	if err != nil {
 		return nil, err
@@ -47,10 +48,10 @@ func (rs *Routes) compiled() *router.Routes {
 
 // balancedRoute holds the settings and state that a request needs once it has been routed.
 type balancedRoute struct {
-	*Route     // read-only
-	latency    hedging.RouteLatency
-	label      string // unique name for metrics and logs
-	prefix, to string // for mapping the URLs in responses back
+	*route.Route // read-only
+	latency      hedging.RouteLatency
+	label        string // unique name for metrics and logs
+	prefix, to   string // for mapping the URLs in responses back
 
 	sides         []*balancedRoute // see addSides; nil without Split
 	derivedRoutes sync.Map         // see applyChain
@@ -63,7 +64,7 @@ func (r *balancedRoute) copySettings() *balancedRoute {
 
 var defaultErrorOn = []int{500, 502, 503, 504} // read-only
 
-// DefaultErrorOn returns the default of Route.ErrorOn.
+// DefaultErrorOn returns the default of route.Route.ErrorOn.
 func DefaultErrorOn() []int { return slices.Clone(defaultErrorOn) }
 
 // isErrorStatus reports whether status counts as a member's failure. r may be nil.
@@ -86,4 +87,4 @@ func (r *balancedRoute) applyChain(base *balancedRoute) *balancedRoute {
 	return known.(*balancedRoute)
 }
 
-func (r *balancedRoute) hedgingEnabled() bool { return r.Hedge && !r.NoHedge }
+func (r *balancedRoute) hedgingEnabled() bool { return r.Hedge }

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"backhand/candidacy"
+	"backhand/proxy/route"
 )
 
 func emptyChain(t testing.TB) *candidacy.Chain {
@@ -51,14 +52,14 @@ func TestExplainAgreesWithRequests(t *testing.T) {
 		}
 		h := l.serveAgent("front", frontAddr, &Site{
 			Routes: l.routes(
-				Route{Path: "/app", Farm: "web", Chain: l.chain()},
-				Route{Path: "/app/x", To: "/", Farm: "web", Chain: l.chain()},
-				Route{Path: "/intern", Farm: "intern", Chain: l.chain()},
-				Route{Path: "/x", Files: []string{"*.php"}, Farm: "files", Chain: l.chain()},
-				Route{Path: "/~joe", To: "/home/joe", Farm: "joe", Chain: l.chain()},
-				Route{Path: "/caf\u00e9", Farm: "joe", Chain: l.chain("redirect other.example")},
-				Route{Path: "/none", Farm: "nobody", Chain: l.chain()},
-				Route{Host: []string{"two.example"}, Path: "/", Farm: "files", Chain: l.chain()},
+				route.Route{Path: "/app", Farm: "web", Chain: l.chain()},
+				route.Route{Path: "/app/x", To: "/", Farm: "web", Chain: l.chain()},
+				route.Route{Path: "/intern", Farm: "intern", Chain: l.chain()},
+				route.Route{Path: "/x", Files: []string{"*.php"}, Farm: "files", Chain: l.chain()},
+				route.Route{Path: "/~joe", To: "/home/joe", Farm: "joe", Chain: l.chain()},
+				route.Route{Path: "/caf\u00e9", Farm: "joe", Chain: l.chain("redirect other.example")},
+				route.Route{Path: "/none", Farm: "nobody", Chain: l.chain()},
+				route.Route{Host: []string{"two.example"}, Path: "/", Farm: "files", Chain: l.chain()},
 			),
 			StatusPath: "/backhand/", Status: respondWithName("status"), MaxBody: 10,
 		})
@@ -119,10 +120,10 @@ func TestSpellingsInTheManual(t *testing.T) {
 		}
 		l.serveAgent("front", frontAddr, &Site{
 			Routes: l.routes(
-				Route{Path: "/", Farm: "web", Chain: l.chain()},
-				Route{Path: "/app", Farm: "app", Chain: l.chain()},
-				Route{Path: "/~joe", To: "/joe", Farm: "homes", Chain: l.chain()},
-				Route{Path: "/old", To: "/", Farm: "web", Chain: l.chain()},
+				route.Route{Path: "/", Farm: "web", Chain: l.chain()},
+				route.Route{Path: "/app", Farm: "app", Chain: l.chain()},
+				route.Route{Path: "/~joe", To: "/joe", Farm: "homes", Chain: l.chain()},
+				route.Route{Path: "/old", To: "/", Farm: "web", Chain: l.chain()},
 			),
 			StatusPath: "/backhand/", Status: respondWithName("status"),
 		})

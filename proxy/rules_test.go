@@ -13,6 +13,7 @@ import (
 
 	"backhand/gossip/node"
 	"backhand/proxy/internal/hop"
+	"backhand/proxy/route"
 )
 
 const (
@@ -27,7 +28,7 @@ func basicAuthHeader(name, password string) string {
 }
 
 // siteWithRoutes returns a site with the given routes and a listener on port 80.
-func (l *lab) siteWithRoutes(list ...Route) *Site {
+func (l *lab) siteWithRoutes(list ...route.Route) *Site {
 	for i := range list {
 		list[i].Chain = l.chain()
 	}
@@ -56,7 +57,7 @@ func (l *lab) getAsHTTPS(client, target string, fields ...string) reply {
 }
 
 // newExplainHandler returns a Handler with the given routes, for tests that only call Explain.
-func newExplainHandler(t testing.TB, list ...Route) *Handler {
+func newExplainHandler(t testing.TB, list ...route.Route) *Handler {
 	rs, err := NewRoutes(list)
 	if err != nil {
 		t.Fatal(err)
@@ -66,10 +67,10 @@ func newExplainHandler(t testing.TB, list ...Route) *Handler {
 }
 
 func TestOrderOfRoutes(t *testing.T) {
-	list := []Route{
+	list := []route.Route{
 		{Name: "root"},
 		{Name: "first", When: `query("a") != ""`},
-		{Name: "second", When: `query("b") != ""`, Rules: Rules{NoInherit: true}},
+		{Name: "second", When: `query("b") != ""`, Rules: route.Rules{NoInherit: true}},
 		{Name: "php", Files: []string{"*.php"}},
 		{Name: "deep", Path: "/deep"},
 		{Name: "robots", When: `query("bot") != "" || query("q") contains "a b" || path endsWith "/secret"`, Answer: 403},
@@ -131,7 +132,7 @@ func TestRedirectTargets(t *testing.T) {
 		{"/old", "https://b.example", "/old;@evil.example", "https://b.example/;@evil.example"},
 		{"/", "/new", "/../a", ""},
 	} {
-		e := newExplainHandler(t, Route{Path: tc.path, Redirect: tc.redirect}).Explain(Question{Host: "a.example:81", Target: tc.target})
+		e := newExplainHandler(t, route.Route{Path: tc.path, Redirect: tc.redirect}).Explain(Question{Host: "a.example:81", Target: tc.target})
 		if e.Redirect != tc.want || (e.Status == 308) != (tc.want != "") {
 			t.Errorf("%s to %s: %s leads to %d %q, want %q", tc.path, tc.redirect, tc.target, e.Status, e.Redirect, tc.want)
 		}
@@ -139,7 +140,7 @@ func TestRedirectTargets(t *testing.T) {
 }
 
 func FuzzRedirectStaysAtItsHost(f *testing.F) {
-	h := newExplainHandler(f, Route{Path: "/a", Redirect: "/"}, Route{Path: "/b", Redirect: "https://example.com"}, Route{Redirect: "{path}/"})
+	h := newExplainHandler(f, route.Route{Path: "/a", Redirect: "/"}, route.Route{Path: "/b", Redirect: "https://example.com"}, route.Route{Redirect: "{path}/"})
 	for _, s := range []string{"/a//x", `/a/\x`, "/b;@x", "//x"} {
 		f.Add(s)
 	}
@@ -154,7 +155,7 @@ func FuzzRedirectStaysAtItsHost(f *testing.F) {
 
 func TestListenerSendsToHTTPS(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		s := l.siteWithRoutes(Route{Path: "/a", Farm: "web"}, Route{Path: "/.well-known", Farm: "web"}, Route{Path: "/plain", Listen: []uint16{80}, Farm: "web"})
+		s := l.siteWithRoutes(route.Route{Path: "/a", Farm: "web"}, route.Route{Path: "/.well-known", Farm: "web"}, route.Route{Path: "/plain", Listen: []uint16{80}, Farm: "web"})
 		s.Listeners[0].ToHTTPS, s.HTTPSPort = true, 8443
 		l.startHopWithSite(s, echo) // the member's listener must not redirect the hop
 		for _, tc := range []struct {
@@ -183,8 +184,8 @@ func TestListenerSendsToHTTPS(t *testing.T) {
 func TestHeaderRulesApplyOnce(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.streams = true
-		s := l.siteWithRoutes(Route{Farm: "web", Rules: Rules{
-			RequestFields: []Field{
+		s := l.siteWithRoutes(route.Route{Farm: "web", Rules: route.Rules{
+			RequestFields: []route.Field{
 				{Name: "Host", Value: "inner.example"},
 				{Name: "X-User", Value: "{user}"},
 				{Name: "X-Tag", Value: "ours", Add: true},
@@ -193,15 +194,15 @@ func TestHeaderRulesApplyOnce(t *testing.T) {
 				{Name: "X-Id", Value: "{id}"},
 				{Name: "X-All", Value: "{client} {method} {scheme} {host} {port} {uri} {query.q} {cookie.c} {header.x-tag}"},
 			},
-			ResponseFields: []Field{
+			ResponseFields: []route.Field{
 				{Name: "server"},
 				{Name: "Via"},
 				{Name: "X-Id", Value: "{id}"},
 				{Name: "X-By", Value: "{member}"},
 				{Name: "Set-Cookie", Value: "{value}; Secure"},
 			},
-		}}, Route{Path: "/no", Answer: 403}, Route{Path: "/moved", Redirect: "/"}, Route{Path: "/idle", Farm: "idle"})
-		s.Listeners[0].ResponseFields = []Field{{Name: "Vary", Value: "B", Add: true}, {Name: "X-By", Value: "listener"}}
+		}}, route.Route{Path: "/no", Answer: 403}, route.Route{Path: "/moved", Redirect: "/"}, route.Route{Path: "/idle", Farm: "idle"})
+		s.Listeners[0].ResponseFields = []route.Field{{Name: "Vary", Value: "B", Add: true}, {Name: "X-By", Value: "listener"}}
 		l.startHopWithSite(s, func(w http.ResponseWriter, r *http.Request) {
 			h := w.Header()
 			h["Server"], h["Vary"], h["Set-Cookie"] = []string{"old"}, []string{"A"}, []string{"a=1", "b=2"}
@@ -240,10 +241,10 @@ func TestHeaderRulesApplyOnce(t *testing.T) {
 func TestRouteWithoutFarmAddsItsRules(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.startHopWithSite(l.siteWithRoutes(
-			Route{Listen: []uint16{80}, Rules: Rules{Allow: networks("192.0.0.0/8")}},
-			Route{Path: "/admin", Farm: "web", To: "/app", Rules: Rules{Allow: networks("192.0.2.0/24")}},
-			Route{Path: "/admin/upload", Rules: Rules{MaxBody: 1}},
-			Route{Path: "/admin/open", Rules: Rules{Allow: networks("0.0.0.0/0")}},
+			route.Route{Listen: []uint16{80}, Rules: route.Rules{Allow: networks("192.0.0.0/8")}},
+			route.Route{Path: "/admin", Farm: "web", To: "/app", Rules: route.Rules{Allow: networks("192.0.2.0/24")}},
+			route.Route{Path: "/admin/upload", Rules: route.Rules{MaxBody: 1}},
+			route.Route{Path: "/admin/open", Rules: route.Rules{Allow: networks("0.0.0.0/0")}},
 		), echo)
 		for _, tc := range []struct{ what, from, target, want string }{
 			{"inherits the farm and the path", clientAddr, "/admin/upload", "200 GET /app/upload"},
@@ -282,8 +283,8 @@ func TestRouteLimitsApplyBehindAHop(t *testing.T) {
 		{"the node ignores unsigned limits", map[string]Proof{"front": noTermsProof{keyed}, "a": keyed}, []int{413, 504, 413, 504, 413, 413}},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
-			s := l.siteWithRoutes(Route{Farm: "web"}, Route{Path: "/more", Rules: Rules{MaxBody: -1, ResponseHead: 3 * time.Second}},
-				Route{Path: "/less", Rules: Rules{MaxBody: 2}})
+			s := l.siteWithRoutes(route.Route{Farm: "web"}, route.Route{Path: "/more", Rules: route.Rules{MaxBody: -1, ResponseHead: 3 * time.Second}},
+				route.Route{Path: "/less", Rules: route.Rules{MaxBody: 2}})
 			s.MaxBody, s.ResponseHead, l.proofs = 4, time.Second, tc.proofs
 			l.startHopWithSite(s, func(_ http.ResponseWriter, r *http.Request) {
 				if r.Header.Get(hop.HeaderTerms) != "" {
@@ -320,7 +321,7 @@ func FuzzRouteLimits(f *testing.F) {
 func TestRouteRateLimit(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		site := func() *Site {
-			return l.siteWithRoutes(Route{Farm: "web"}, Route{Path: "/login", Rules: Rules{Rate: Rate{Requests: 6, Per: time.Minute, Burst: 2}}})
+			return l.siteWithRoutes(route.Route{Farm: "web"}, route.Route{Path: "/login", Rules: route.Rules{Rate: route.Rate{Requests: 6, Per: time.Minute, Burst: 2}}})
 		}
 		h := l.startHopWithSite(site(), echo)
 		want := func(what string, r reply, status int, retry string) {
@@ -350,8 +351,8 @@ func TestRouteRateLimit(t *testing.T) {
 func TestBasicAuthForRoutesAndStatusPage(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		inside := networks("10.0.0.0/8")
-		s := l.siteWithRoutes(Route{Farm: "web", Rules: Rules{Users: usersFile, Allow: inside, RequestFields: []Field{{Name: "X-User", Value: "{user}"}}}},
-			Route{Path: "/lost", Rules: Rules{Users: usersFile + ".lost"}})
+		s := l.siteWithRoutes(route.Route{Farm: "web", Rules: route.Rules{Users: usersFile, Allow: inside, RequestFields: []route.Field{{Name: "X-User", Value: "{user}"}}}},
+			route.Route{Path: "/lost", Rules: route.Rules{Users: usersFile + ".lost"}})
 		s.StatusUsers, s.StatusAllow = usersFile, inside
 		h, right := l.startHopWithSite(s, echo), basicAuthHeader("sha1", "sésame: 1")
 		for _, path := range []string{"/", "/backhand/metrics"} {

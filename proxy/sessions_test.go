@@ -13,6 +13,7 @@ import (
 
 	"backhand/candidacy"
 	"backhand/gossip/node"
+	"backhand/proxy/route"
 )
 
 // sessionLab has the farm web with the static servers w1 to w3, and the farm api with a1 and a2. A
@@ -134,15 +135,15 @@ func TestEveryChainOfAFarmFollowsItsSessions(t *testing.T) {
 			}}
 		}})
 		s.front.SetSite(&Site{Routes: s.routes(
-			Route{Path: "/", Farm: "web", Chain: s.chain("byRandom")},
-			Route{Path: "/custom", Chain: s.chain("only " + other)},
-			Route{Path: "/custom/any", Chain: s.chain("only w1,w2,w3", "byRandom")},
-			Route{Path: "/thumbnails", Chain: s.chain("byAge", "byRandom", "byLogWindow", "byLoad")},
-			Route{Path: "/own", Farm: "web", Chain: s.chain("auto")},
-			Route{Path: "/named", Chain: s.chain("byHostname ^" + other + "$")},
-			Route{Path: "/free", Rules: Rules{Sticky: new(false)}},
-			Route{Path: "/free/pinned", Rules: Rules{Sticky: new(true)}},
-			Route{Path: "/api", Farm: "api", Chain: s.chain("byRandom")},
+			route.Route{Path: "/", Farm: "web", Chain: s.chain("byRandom")},
+			route.Route{Path: "/custom", Chain: s.chain("only " + other)},
+			route.Route{Path: "/custom/any", Chain: s.chain("only w1,w2,w3", "byRandom")},
+			route.Route{Path: "/thumbnails", Chain: s.chain("byAge", "byRandom", "byLogWindow", "byLoad")},
+			route.Route{Path: "/own", Farm: "web", Chain: s.chain("auto")},
+			route.Route{Path: "/named", Chain: s.chain("byHostname ^" + other + "$")},
+			route.Route{Path: "/free", Rules: route.Rules{Sticky: new(false)}},
+			route.Route{Path: "/free/pinned", Rules: route.Rules{Sticky: new(true)}},
+			route.Route{Path: "/api", Farm: "api", Chain: s.chain("byRandom")},
 		)})
 		apiOwner := b.visit("/api", "JSESSIONID=0A1B2C3D4E5F6A7B")
 		for _, tc := range [][2]string{
@@ -184,7 +185,7 @@ func TestFarmWithoutPinning(t *testing.T) {
 func TestByHashRunsAsWritten(t *testing.T) {
 	inSessionLab(t, func(t *testing.T, s *sessionLab) {
 		s.front.SetSite(&Site{Routes: s.routes(
-			Route{Path: "/", Farm: "web", Chain: s.chain("byRandom")}, Route{Path: "/cached", Chain: s.chain("byHash path")},
+			route.Route{Path: "/", Farm: "web", Chain: s.chain("byRandom")}, route.Route{Path: "/cached", Chain: s.chain("byHash path")},
 		)})
 		want := s.newBrowser().visit("/cached")
 		for range 10 {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"backhand/gossip/node"
+	"backhand/proxy/route"
 )
 
 // respondWithCaching responds with the Cache-Control in the request's header Want.
@@ -31,13 +32,13 @@ func TestGuardedResponseIsPrivateBehindAProxy(t *testing.T) {
 	site := func(l *lab) *Site {
 		chain := l.chain()
 		return &Site{Trusted: everybody, Routes: l.routes(
-			Route{Path: "/", Farm: "web", Chain: chain},
-			Route{Path: "/office", Rules: Rules{Allow: office}},
-			Route{Path: "/office/open", Rules: Rules{Allow: everybody}},
-			Route{Path: "/office/rule", Rules: Rules{ResponseFields: []Field{{Name: "Cache-Control", Value: "public"}}}},
-			Route{Path: "/office/gzip", Rules: Rules{Responses: &ResponseRules{Compress: []string{"gzip"}}}},
-			Route{Path: "/denied", Rules: Rules{Deny: []netip.Prefix{netip.MustParsePrefix("198.51.100.0/24")}}},
-			Route{Path: "/en", Farm: "web", Chain: chain, To: "/"},
+			route.Route{Path: "/", Farm: "web", Chain: chain},
+			route.Route{Path: "/office", Rules: route.Rules{Allow: office}},
+			route.Route{Path: "/office/open", Rules: route.Rules{Allow: everybody}},
+			route.Route{Path: "/office/rule", Rules: route.Rules{ResponseFields: []route.Field{{Name: "Cache-Control", Value: "public"}}}},
+			route.Route{Path: "/office/gzip", Rules: route.Rules{Responses: &route.ResponseRules{Compress: []string{"gzip"}}}},
+			route.Route{Path: "/denied", Rules: route.Rules{Deny: []netip.Prefix{netip.MustParsePrefix("198.51.100.0/24")}}},
+			route.Route{Path: "/en", Farm: "web", Chain: chain, To: "/"},
 		)}
 	}
 	forEachTopology(t, site, respondWithCaching, func(t *testing.T, l *lab) {
@@ -60,7 +61,7 @@ func TestGuardedResponseIsPrivateBehindAProxy(t *testing.T) {
 func TestGuardedResponseIsUnchangedWithoutAProxy(t *testing.T) {
 	site := func(l *lab) *Site {
 		halves := []netip.Prefix{netip.MustParsePrefix("0.0.0.0/1"), netip.MustParsePrefix("128.0.0.0/1")}
-		return &Site{Routes: l.routes(Route{Path: "/", Farm: "web", Chain: l.chain(), Rules: Rules{Allow: halves}})}
+		return &Site{Routes: l.routes(route.Route{Path: "/", Farm: "web", Chain: l.chain(), Rules: route.Rules{Allow: halves}})}
 	}
 	forEachTopology(t, site, respondWithCaching, func(t *testing.T, l *lab) {
 		if got := describeCaching(l.send(rawRequest("GET", "/", "Want: public")).Header); got != "public and CDN" {
@@ -79,11 +80,11 @@ func TestVersionedURLIsNotCachedWhileVersionsDiffer(t *testing.T) {
 				l.staticServers[i].Labels = []node.Label{{Key: "version", Value: version}}
 			}
 			l.addNode("front", frontAddr)
-			lifetime := []Field{{Name: "Cache-Control", Value: "public, max-age=600, immutable"}}
+			lifetime := []route.Field{{Name: "Cache-Control", Value: "public, max-age=600, immutable"}}
 			l.serveAgent("front", frontAddr, &Site{Routes: l.routes(
-				Route{Farm: "web", Chain: l.chain()},
-				Route{Path: "/rule", Rules: Rules{ResponseFields: lifetime, Retry404: new(true)}},
-				Route{Path: "/off", Rules: Rules{Retry404: new(false)}},
+				route.Route{Farm: "web", Chain: l.chain()},
+				route.Route{Path: "/rule", Rules: route.Rules{ResponseFields: lifetime, Retry404: new(true)}},
+				route.Route{Path: "/off", Rules: route.Rules{Retry404: new(false)}},
 			)})
 			for target, want := range map[string]string{
 				"/app.js?ver=2": revalidated, "/a.css?1a2b": revalidated, "/logo.png?v=2": revalidated,

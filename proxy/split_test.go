@@ -13,6 +13,7 @@ import (
 
 	"backhand/candidacy"
 	"backhand/gossip/node"
+	"backhand/proxy/route"
 )
 
 // splitLab is a load balancer with one route that splits traffic between farms. The farms a, b and
@@ -24,7 +25,7 @@ type splitLab struct {
 	override atomic.Pointer[SplitOverride]
 }
 
-func inSplitLab(t *testing.T, r Route, chain []string, test func(*testing.T, *splitLab)) {
+func inSplitLab(t *testing.T, r route.Route, chain []string, test func(*testing.T, *splitLab)) {
 	inLab(t, func(t *testing.T, l *lab) {
 		s := &splitLab{lab: l, servers: map[string]*http.Server{}}
 		for i, farm := range []string{"a", "b", "c"} {
@@ -40,7 +41,7 @@ func inSplitLab(t *testing.T, r Route, chain []string, test func(*testing.T, *sp
 		l.reg = candidacy.Builtin()
 		r.Chain = l.chain(chain...)
 		s.front = l.serveAgent("front", frontAddr, &Site{
-			Routes:  l.routes(r, Route{Path: "/own", Chain: l.chain("byRandom")}),
+			Routes:  l.routes(r, route.Route{Path: "/own", Chain: l.chain("byRandom")}),
 			Trusted: []netip.Prefix{netip.MustParsePrefix(clientAddr + "/32")}, Cookie: NewCookie("R", []byte("key")),
 			SplitOverride: func(string) *SplitOverride { return s.override.Load() },
 		})
@@ -48,7 +49,7 @@ func inSplitLab(t *testing.T, r Route, chain []string, test func(*testing.T, *sp
 	})
 }
 
-func (s *splitLab) setShares(shares Split) { s.override.Store(&SplitOverride{shares, "ann@lb"}) }
+func (s *splitLab) setShares(shares route.Split) { s.override.Store(&SplitOverride{shares, "ann@lb"}) }
 
 func (s *splitLab) explain(client netip.Addr) Explanation {
 	return s.front.Explain(Question{Host: "example.com", Target: "/", Client: client})
@@ -87,10 +88,10 @@ func (s *splitLab) wantFarm(want, target string, headers ...string) reply {
 var plainChain = []string{"byRandom"}
 
 func TestRaisingShareMovesClientsInOneDirection(t *testing.T) {
-	inSplitLab(t, Route{Split: Split{"a": 50, "b": 50, "c": 0}}, plainChain, func(t *testing.T, s *splitLab) {
+	inSplitLab(t, route.Route{Split: route.Split{"a": 50, "b": 50, "c": 0}}, plainChain, func(t *testing.T, s *splitLab) {
 		before, _ := s.assignments()
 		for _, percent := range []int{0, 6, 20, 50, 100} {
-			shares := Split{"a": (100 - percent) / 2, "b": (100 - percent) / 2, "c": percent}
+			shares := route.Split{"a": (100 - percent) / 2, "b": (100 - percent) / 2, "c": percent}
 			s.setShares(shares)
 			after, counts := s.assignments()
 			for farm, want := range shares {
@@ -111,7 +112,7 @@ func TestRaisingShareMovesClientsInOneDirection(t *testing.T) {
 // The assignment of clients to farms must never change, because load balancers of different
 // versions have to agree on it.
 func TestSplitAssignmentIsStable(t *testing.T) {
-	inSplitLab(t, Route{Split: Split{"a": 50, "b": 50}}, plainChain, func(t *testing.T, s *splitLab) {
+	inSplitLab(t, route.Route{Split: route.Split{"a": 50, "b": 50}}, plainChain, func(t *testing.T, s *splitLab) {
 		farms, _ := s.assignments()
 		got := strings.Join(farms[:16], "") + " "
 		for i := range 16 {
@@ -131,7 +132,7 @@ func TestSplitAssignmentIsStable(t *testing.T) {
 }
 
 func TestSplitUsesClientBehindProxy(t *testing.T) {
-	inSplitLab(t, Route{Split: Split{"a": 50, "b": 50}}, plainChain, func(t *testing.T, s *splitLab) {
+	inSplitLab(t, route.Route{Split: route.Split{"a": 50, "b": 50}}, plainChain, func(t *testing.T, s *splitLab) {
 		for _, farm := range []string{"a", "b"} {
 			client := s.clientOf(farm)
 			s.wantFarm(farm, "/", client)
@@ -141,10 +142,10 @@ func TestSplitUsesClientBehindProxy(t *testing.T) {
 }
 
 func TestOverrideChoosesOnlyAmongFarmsOfFile(t *testing.T) {
-	inSplitLab(t, Route{Split: Split{"a": 100, "b": 0}}, plainChain, func(t *testing.T, s *splitLab) {
-		s.setShares(Split{"b": 99, "c": 1})
+	inSplitLab(t, route.Route{Split: route.Split{"a": 100, "b": 0}}, plainChain, func(t *testing.T, s *splitLab) {
+		s.setShares(route.Split{"b": 99, "c": 1})
 		s.wantFarm("a", "/")
-		s.setShares(Split{"b": 100, "c": 0})
+		s.setShares(route.Split{"b": 100, "c": 0})
 		s.wantFarm("b", "/")
 		rules := s.explain(netip.MustParseAddr(clientAddr)).Rules
 		if len(rules) != 1 || !strings.Contains(rules[0].Value, "set by ann@lb") {
@@ -162,7 +163,7 @@ func TestEmptySideYieldsItsShare(t *testing.T) {
 		"refusing": func(s *splitLab) { _ = s.servers["b"].Close(); s.front.pools.CloseIdle() },
 	} {
 		t.Run(name, func(t *testing.T) {
-			inSplitLab(t, Route{Split: Split{"a": 50, "b": 50, "c": 0}}, plainChain, func(t *testing.T, s *splitLab) {
+			inSplitLab(t, route.Route{Split: route.Split{"a": 50, "b": 50, "c": 0}}, plainChain, func(t *testing.T, s *splitLab) {
 				time.Sleep(time.Second) // lets the servers start
 				client := s.clientOf("b")
 				empty(s)
@@ -173,7 +174,7 @@ func TestEmptySideYieldsItsShare(t *testing.T) {
 				}
 				// A farm with a share of 0% gets requests only if another farm names it as its
 				// fallback.
-				s.setShares(Split{"b": 100})
+				s.setShares(route.Split{"b": 100})
 				if got := s.get("/", client); (name == "farm off" && got.body != "c") || (name != "farm off" && got.StatusCode < 500) {
 					t.Errorf("without another share: status %d from %q", got.StatusCode, got.body)
 				}
@@ -183,7 +184,7 @@ func TestEmptySideYieldsItsShare(t *testing.T) {
 }
 
 func TestRefusedRequestDoesNotMoveToSideWithoutShare(t *testing.T) {
-	inSplitLab(t, Route{Split: Split{"a": 100, "b": 0}}, plainChain, func(t *testing.T, s *splitLab) {
+	inSplitLab(t, route.Route{Split: route.Split{"a": 100, "b": 0}}, plainChain, func(t *testing.T, s *splitLab) {
 		time.Sleep(time.Second) // lets the servers start
 		_ = s.servers["a"].Close()
 		if got := s.get("/"); got.StatusCode != 502 {
@@ -193,13 +194,13 @@ func TestRefusedRequestDoesNotMoveToSideWithoutShare(t *testing.T) {
 }
 
 func TestSideDoesNotHideErrorsOfAnother(t *testing.T) {
-	r := Route{Split: Split{"a": 50, "b": 50}, RetryOn: []int{503}}
+	r := route.Route{Split: route.Split{"a": 50, "b": 50}, RetryOn: []int{503}}
 	inSplitLab(t, r, plainChain, func(t *testing.T, s *splitLab) { s.wantFarm("b", "/fail/b", s.clientOf("b")) })
 }
 
 func TestSessionStaysOnItsSideUntilShareIsZero(t *testing.T) {
 	chain := []string{"bySession", "byRandom", "addSession"}
-	inSplitLab(t, Route{Split: Split{"a": 50, "b": 50}}, chain, func(t *testing.T, s *splitLab) {
+	inSplitLab(t, route.Route{Split: route.Split{"a": 50, "b": 50}}, chain, func(t *testing.T, s *splitLab) {
 		clients := map[string]string{"a": s.clientOf("a"), "b": s.clientOf("b")}
 		for own, other := range map[string]string{"a": "b", "b": "a"} {
 			s.override.Store(nil)
@@ -209,9 +210,9 @@ func TestSessionStaysOnItsSideUntilShareIsZero(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, cookie := range []string{"Cookie: " + session, "Cookie: R=" + routing} {
-				s.setShares(Split{own: 1, other: 99})
+				s.setShares(route.Split{own: 1, other: 99})
 				s.wantFarm(own, "/", clients[other], cookie)
-				s.setShares(Split{other: 100})
+				s.setShares(route.Split{other: 100})
 				s.wantFarm(other, "/", clients[own], cookie)
 			}
 		}
@@ -221,9 +222,9 @@ func TestSessionStaysOnItsSideUntilShareIsZero(t *testing.T) {
 func TestAccessAnalysisCoversEveryFarmOfSplit(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		for _, farm := range []string{"a", "b"} {
-			chain, shares := l.chain(), Split{"a": 100, "b": 0}
-			closed := Rules{Allow: []netip.Prefix{}}
-			for name, routes := range map[string][]Route{
+			chain, shares := l.chain(), route.Split{"a": 100, "b": 0}
+			closed := route.Rules{Allow: []netip.Prefix{}}
+			for name, routes := range map[string][]route.Route{
 				"rewrite into a split":  {{Path: "/admin", Split: shares, Rules: closed}, {Path: "/x", Farm: farm, To: "/"}},
 				"rewrite from a split":  {{Path: "/admin", Farm: farm, Rules: closed}, {Path: "/x", Split: shares, To: "/"}},
 				"split on another host": {{Host: []string{"x.test"}, Farm: farm, Rules: closed}, {Split: shares}},
@@ -252,7 +253,7 @@ func TestAmbiguousPathNeedsSameFarmsAsSplit(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		chain := l.chain()
 		l.serveAgent("front", frontAddr, &Site{Routes: l.routes(
-			Route{Split: Split{"a": 50, "b": 50}, Chain: chain}, Route{Path: "/app", Farm: "a", Chain: chain})})
+			route.Route{Split: route.Split{"a": 50, "b": 50}, Chain: chain}, route.Route{Path: "/app", Farm: "a", Chain: chain})})
 		if got := l.get("/app%2Fx"); got.StatusCode != http.StatusBadRequest {
 			t.Errorf("status %d, want 400", got.StatusCode)
 		}
@@ -264,11 +265,11 @@ func FuzzParseSplit(f *testing.F) {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		s, err := ParseSplit(text)
+		s, err := route.ParseSplit(text)
 		if err != nil {
 			return
 		}
-		if again, err := ParseSplit(s.String()); err != nil || !maps.Equal(s, again) || !s.Allows(s) {
+		if again, err := route.ParseSplit(s.String()); err != nil || !maps.Equal(s, again) || !s.Allows(s) {
 			t.Errorf("%q is parsed as %v, and that as %v, %v", text, s, again, err)
 		}
 	})
@@ -284,7 +285,7 @@ func TestSplitKeepsReceivedRequestInItsFarm(t *testing.T) {
 					l.addPhysical("spare", "s", "http://10.0.0.3:80")
 					l.serve("10.0.0.3:80", respondWithName("spare"))
 					f.publish()
-					route := Route{Split: Split{"web": 99, "spare": 1}, Chain: l.chain("shuffle")}
+					route := route.Route{Split: route.Split{"web": 99, "spare": 1}, Chain: l.chain("shuffle")}
 					f.front.SetSite(&Site{Routes: l.routes(route)})
 					if crashes {
 						l.publishPort(heldOrigin)

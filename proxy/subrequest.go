@@ -16,13 +16,14 @@ import (
 	"backhand/proxy/internal/memory"
 	"backhand/proxy/internal/socket"
 	"backhand/proxy/internal/urlpath"
+	"backhand/proxy/route"
 )
 
 // serviceFarm implements filter.Farm.
 type serviceFarm struct{ route *balancedRoute }
 
 func newServiceFarm(name string, chain *candidacy.Chain) filter.Farm {
-	return serviceFarm{&balancedRoute{Route: &Route{Farm: name, Chain: chain}}}
+	return serviceFarm{&balancedRoute{Route: &route.Route{Farm: name, Chain: chain}}}
 }
 
 func (f serviceFarm) FarmName() string { return f.route.Farm }

@@ -19,6 +19,7 @@ import (
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/pool"
 	"backhand/proxy/internal/socket"
+	"backhand/proxy/route"
 )
 
 // A request that exceeds the response_head timeout gets a 504 and is not retried on another host,
@@ -56,7 +57,7 @@ func TestARequestThatTakesTooLongRunsOnce(t *testing.T) {
 				}
 				s := l.webSite()
 				s.ResponseHead = row.front
-				s.Routes = l.routes(Route{Path: "/", Farm: "web", Chain: l.chain(), RetryOn: row.retryOn})
+				s.Routes = l.routes(route.Route{Path: "/", Farm: "web", Chain: l.chain(), RetryOn: row.retryOn})
 				l.serveAgent("front", frontAddr, s)
 				start := time.Now()
 				got := l.get("/")

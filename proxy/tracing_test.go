@@ -16,6 +16,7 @@ import (
 
 	"backhand/gossip/node"
 	"backhand/proxy/internal/tracecontext"
+	"backhand/proxy/route"
 )
 
 const (
@@ -213,7 +214,7 @@ func TestTracingRetries(t *testing.T) {
 		l.addPhysical("web", "dead", "http://"+deadAddr)
 		l.addPhysical("web", "busy", "http://10.0.1.1:80")
 		l.serve("10.0.1.1:80", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(503) }))
-		log := l.tracedFront(&Site{Routes: l.routes(Route{
+		log := l.tracedFront(&Site{Routes: l.routes(route.Route{
 			Path: "/shop", Farm: "web", Chain: l.chain("order dead busy ok"), RetryOn: []int{503},
 		})})
 		res := l.get("/shop/7;jsessionid=secret?token=secret", "Authorization: Bearer secret", "Cookie: a=secret")
@@ -266,8 +267,8 @@ func TestTracingForwardAuth(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addEchoMember()
 		auth := l.addAuthService()
-		log := l.tracedFront(&Site{Routes: l.routes(Route{
-			Farm: "web", Chain: l.chain(), Rules: Rules{ForwardAuth: l.forwardAuth()},
+		log := l.tracedFront(&Site{Routes: l.routes(route.Route{
+			Farm: "web", Chain: l.chain(), Rules: route.Rules{ForwardAuth: l.forwardAuth()},
 		})})
 		l.get("/", "Cookie: session=ann", "Traceparent: "+callerPrefix+"01")
 		spans := log.takeExactly(t, 3)
@@ -367,7 +368,7 @@ func TestTracingOverloadQueue(t *testing.T) {
 func TestTracingHold(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "ok", "http://"+tracedOrigin)
-		log := l.tracedFront(&Site{Routes: l.routes(Route{Farm: "web", Chain: l.chain(), Rules: Rules{Hold: 5 * time.Minute}})})
+		log := l.tracedFront(&Site{Routes: l.routes(route.Route{Farm: "web", Chain: l.chain(), Rules: route.Rules{Hold: 5 * time.Minute}})})
 		time.AfterFunc(4*time.Minute, func() { l.serve(tracedOrigin, http.HandlerFunc(echo)) })
 		res := l.get("/")
 		spans := log.takeExactly(t, 1+maxAttemptSpans)
@@ -401,8 +402,8 @@ func TestRouteRemovesTraceparentBehindHop(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("www1", "10.0.0.2:80", "web")
 		l.serve(tracedOrigin, http.HandlerFunc(echo))
-		l.tracedFront(&Site{Routes: l.routes(Route{
-			Farm: "web", Chain: l.chain(), Rules: Rules{RequestFields: []Field{{Name: "traceparent"}}},
+		l.tracedFront(&Site{Routes: l.routes(route.Route{
+			Farm: "web", Chain: l.chain(), Rules: route.Rules{RequestFields: []route.Field{{Name: "traceparent"}}},
 		})})
 		l.serveAgent("www1", "10.0.0.2:80", new(spanLog).enable(&Site{Origins: []*Origin{newTestOrigin("web", tracedOrigin)}}, 1))
 		if res := l.get("/"); res.StatusCode != 200 || receivedHeader(res, "Traceparent") != "" {
@@ -421,7 +422,7 @@ func TestUnsampledRequestAllocatesNothing(t *testing.T) {
 			_, _ = c.Write(response)
 		}
 	})
-	routes, err := NewRoutes([]Route{{Farm: "web", Chain: emptyChain(t)}})
+	routes, err := NewRoutes([]route.Route{{Farm: "web", Chain: emptyChain(t)}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -467,14 +468,14 @@ func TestSecondPassKeepsSamplingDecision(t *testing.T) {
 
 func TestHTTPRouteIsPath(t *testing.T) {
 	for _, tt := range []struct {
-		route Route
+		route route.Route
 		want  string
 	}{
-		{Route{Name: "store", Path: "/shop"}, "/shop"},
-		{Route{Host: []string{"example.com"}}, "/"},
-		{Route{Path: "/shop", Files: []string{"*.php"}}, "/shop"},
-		{Route{Name: "moved", Path: "/shop", Redirect: "/store"}, "/shop"},
-		{Route{PathRegex: "^/shop/.*"}, ""},
+		{route.Route{Name: "store", Path: "/shop"}, "/shop"},
+		{route.Route{Host: []string{"example.com"}}, "/"},
+		{route.Route{Path: "/shop", Files: []string{"*.php"}}, "/shop"},
+		{route.Route{Name: "moved", Path: "/shop", Redirect: "/store"}, "/shop"},
+		{route.Route{PathRegex: "^/shop/.*"}, ""},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
 			l.addEchoMember()
@@ -498,9 +499,9 @@ func TestSpansHideSecrets(t *testing.T) {
 		l.serve(tracedOrigin, http.HandlerFunc(echo))
 		l.serveAgent("www1", "10.0.0.2:80", log.enable(&Site{Origins: []*Origin{newTestOrigin("web", tracedOrigin)}}, 1))
 		site := log.enable(&Site{Routes: l.routes(
-			Route{Path: "/" + secret, Farm: "web", Chain: l.chain()},
-			Route{Path: "/hook", To: "/" + secret, Farm: "web", Chain: l.chain()},
-			Route{Farm: "web", Chain: l.chain()},
+			route.Route{Path: "/" + secret, Farm: "web", Chain: l.chain()},
+			route.Route{Path: "/hook", To: "/" + secret, Farm: "web", Chain: l.chain()},
+			route.Route{Farm: "web", Chain: l.chain()},
 		)}, 1)
 		site.Tracing.Hide = strings.NewReplacer(secret, "${TOKEN}", "10.0.0.2:80", "${AT}").Replace
 		l.serveAgent("front", frontAddr, site)

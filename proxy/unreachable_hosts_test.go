@@ -21,6 +21,7 @@ import (
 	"backhand/gossip/node"
 	"backhand/proxy/internal/pool"
 	"backhand/proxy/internal/socket"
+	"backhand/proxy/route"
 )
 
 // namespaceLab is a test cluster whose members run in separate network namespaces. The farm
@@ -38,7 +39,7 @@ func newNamespaceLab(t *testing.T, members ...http.HandlerFunc) *namespaceLab {
 	members = append(members, respondWithName("the other"))
 	parts := node.Parts{Taken: time.Now(), Live: node.NewLiveSet()}
 	url := func(i int) string { return "http://" + netip.AddrPortFrom(r.lab.Host(i).Addr, 8080).String() }
-	var routes []Route
+	var routes []route.Route
 	order, errs := testRegistry().Parse([]string{"order one two"})
 	if errs != nil {
 		t.Fatal(errs)
@@ -55,7 +56,7 @@ func newNamespaceLab(t *testing.T, members ...http.HandlerFunc) *namespaceLab {
 		parts.Physicals = append(parts.Physicals,
 			node.Physical{Farm: farm, Name: "one", URL: mustURL(url(i + 2))},
 			node.Physical{Farm: farm, Name: "two", URL: mustURL(url(len(members) + 1))})
-		routes = append(routes, Route{Path: "/" + farm, Farm: farm, Chain: order})
+		routes = append(routes, route.Route{Path: "/" + farm, Farm: farm, Chain: order})
 	}
 	table, err := NewRoutes(routes)
 	if err != nil {

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"backhand/proxy/internal/certtest"
+	"backhand/proxy/route"
 )
 
 // workerSite describes the agents and farms through which requests reach a simulated web server.
@@ -42,7 +43,7 @@ func (w workerSite) start(l *lab, s *workerServer) (send func(i int, d time.Dura
 		l.addPhysical("web", "a", url)
 		l.addPhysical("api", "a", url)
 		site := &Site{
-			Routes:    l.routes(Route{Path: "/", Farm: "web", Chain: l.chain()}, Route{Path: "/api/", Farm: "api", Chain: l.chain()}),
+			Routes:    l.routes(route.Route{Path: "/", Farm: "web", Chain: l.chain()}, route.Route{Path: "/api/", Farm: "api", Chain: l.chain()}),
 			Physicals: map[string]Reach{"web": w.reach, "api": w.reach},
 		}
 		l.serveAgent("front", frontAddr, site)

@@ -9,6 +9,7 @@ import (
 
 	"backhand/candidacy"
 	"backhand/gossip/node"
+	"backhand/proxy/route"
 )
 
 func builtinChain(t *testing.T, steps ...string) *candidacy.Chain {
@@ -20,7 +21,7 @@ func builtinChain(t *testing.T, steps ...string) *candidacy.Chain {
 }
 
 // startReplica starts a front that serves the farm web itself, beside a primary.
-func startReplica(l *lab, route Route) (self, primary *node.Node) {
+func startReplica(l *lab, route route.Route) (self, primary *node.Node) {
 	self, primary = l.addNode("front", frontAddr, "web"), l.addNode("primary", "10.0.0.2:8000", "web")
 	primary.Direct, primary.Labels = true, []node.Label{{Key: "primary"}}
 	l.serve("10.0.0.1:8000", respondWithName("replica"))
@@ -37,7 +38,7 @@ func TestWritesDoNotFallBackToAnExcludedMember(t *testing.T) {
 		for _, whenEmpty := range []string{"", "self", "any"} {
 			for _, method := range []string{"GET", "HEAD", "OPTIONS", "POST", "PUT", "DELETE", "PROPPATCH"} {
 				inLab(t, func(t *testing.T, l *lab) {
-					_, primary := startReplica(l, Route{Chain: builtinChain(t, step), WhenEmpty: whenEmpty})
+					_, primary := startReplica(l, route.Route{Chain: builtinChain(t, step), WhenEmpty: whenEmpty})
 					primary.State = node.Draining
 					l.setView("front", nil, nil)
 					want := http.StatusOK
@@ -66,7 +67,7 @@ func TestWritesReachNoExcludedLastResortOrSession(t *testing.T) {
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
 			l.serve("10.0.0.2:8000", respondWithName("primary"))
-			tc.change(startReplica(l, Route{Chain: builtinChain(t, "byLabel primary", "bySession")}))
+			tc.change(startReplica(l, route.Route{Chain: builtinChain(t, "byLabel primary", "bySession")}))
 			l.setView("front", nil, nil)
 			res := l.send(rawRequest("POST", "/", "Content-Length: 0", "Cookie: PHPSESSID=0a000001"))
 			if got := fmt.Sprint(res.StatusCode, " ", res.body); got[:len(tc.want)] != tc.want {
@@ -79,7 +80,7 @@ func TestWritesReachNoExcludedLastResortOrSession(t *testing.T) {
 func TestHoldWaitsForAMemberThatTheChainAccepts(t *testing.T) {
 	for step, want := range map[string]string{"byLabel primary": "primary", "byLabel unused": "replica"} {
 		inLab(t, func(t *testing.T, l *lab) {
-			startReplica(l, Route{Chain: builtinChain(t, step), WhenEmpty: "self", Rules: Rules{Hold: holdTime}})
+			startReplica(l, route.Route{Chain: builtinChain(t, step), WhenEmpty: "self", Rules: route.Rules{Hold: holdTime}})
 			done, began := make(chan reply, 1), time.Now()
 			go func() { done <- l.send(postOf(10)) }()
 			synctest.Wait()

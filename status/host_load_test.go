@@ -11,7 +11,6 @@ import (
 
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
-	"backhand/gossip/text/tabular"
 )
 
 // setHost sets the load average and the CPU use that a node announces.

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"backhand/proxy"
+	"backhand/proxy/route"
 )
 
 // Access is the result of analyzing the access rules of all routes together.
@@ -70,7 +71,7 @@ func (p *parser) checkAccess() {
 	}
 }
 
-func (p *parser) warnBypass(b proxy.Bypass) {
+func (p *parser) warnBypass(b route.Bypass) {
 	s, key := p.routeTables[b.Route], b.Settings[0]
 	problem := "route." + strings.Join(b.Settings, " and route.")
 	switch {
@@ -113,7 +114,7 @@ func (p *parser) warnBypass(b proxy.Bypass) {
 	warn(s.LineOf(key), problem+", because "+cause, fix)
 }
 
-func (p *parser) warnOpening(o proxy.Opening) {
+func (p *parser) warnOpening(o route.Opening) {
 	if o.FilesRegex != "" {
 		line := p.routeTables[o.By].LineOf("files")
 		fix := fmt.Sprintf("add path_regex = '%s' to this route", o.FilesRegex)

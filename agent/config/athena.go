@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"backhand/gossip/text/document"
 	"backhand/candidacy"
+	"backhand/gossip/text/document"
 )
 
 // Athena configures the Athena API (mod_athena's engine), with which programs pick members and read

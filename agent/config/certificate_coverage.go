@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"backhand/proxy"
+	"backhand/proxy/route"
 )
 
 // nameSet holds the host names and wildcards of certificates.
@@ -98,7 +98,7 @@ func (p *parser) warnUncoveredSites(listenTables []*section) {
 		}
 		line := p.routeTables[i].LineOf("host")
 		overTLS, overHTTP := p.routeSchemes(r, namedPorts)
-		if r.Redirect == proxy.RedirectHTTPS || (overTLS && (!overHTTP || hasWrongCertificate[p.FileOf(line)])) {
+		if r.Redirect == route.RedirectHTTPS || (overTLS && (!overHTTP || hasWrongCertificate[p.FileOf(line)])) {
 			const text = "no certificate covers route.host %q, so its HTTPS clients get a " +
 				"certificate error: add one for that name to listen.certificates, or, if a proxy " +
 				"terminates TLS for it, add that to proxy.trusted_proxies"
@@ -112,7 +112,7 @@ func (p *parser) warnUncoveredSites(listenTables []*section) {
 // clientsSeeCertificateFiles reports whether clients can get only the certificate files that were
 // loaded, and none from ACME, a proxy or another agent.
 func (p *parser) clientsSeeCertificateFiles() (found bool) {
-	if p.announceOnly || len(p.cfg.Absent) > 0 || len(p.cfg.Proxy.TrustedProxies) > 0 ||
+	if p.announceOnly || len(p.cfg.Absent) > 0 || len(p.cfg.Proxy.Trusted) > 0 ||
 		(p.cfg.Node.TLS && len(p.cfg.Serve) > 0) {
 		return false
 	}

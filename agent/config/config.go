@@ -6,6 +6,7 @@ import (
 
 	"backhand/gossip/text/document"
 	"backhand/proxy"
+	"backhand/proxy/route"
 )
 
 // Config is a validated configuration, with templates evaluated and defaults applied.
@@ -41,10 +42,10 @@ type Config struct {
 	// Sites lists the sites that the routes and the origins define.
 	Sites []Site
 	// Sitemaps has the routes' sitemaps that are in effect.
-	Sitemaps []proxy.Sitemap
+	Sitemaps []route.Sitemap
 
 	// Cookie is the signed cookie with which applications route their clients, or nil if disabled.
-	Cookie *Cookie
+	Cookie *proxy.Cookie
 
 	// Absent lists the configured resources that this host lacks; see [Lenient].
 	Absent []Absent

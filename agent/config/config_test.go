@@ -19,6 +19,8 @@ import (
 	"backhand/gossip/node"
 	"backhand/gossip/text/document"
 	"backhand/gossip/wire"
+	"backhand/proxy"
+	"backhand/proxy/h1"
 )
 
 // hostEnv returns the Env of a simulated host. The host has a loopback interface, and the
@@ -153,12 +155,13 @@ farm = "web"
 	if c.Status.Path != "/backhand/" || len(c.Status.Allow) != 2 || !c.Status.Allow[0].Contains(netip.MustParseAddr("127.0.0.1")) {
 		t.Errorf("unexpected status settings: %+v", c.Status)
 	}
-	proxy := Proxy{
-		Tries: 3, Upgrade: []string{"websocket"}, Connect: time.Second, ResponseHead: time.Minute, ResponseIdle: 10 * time.Minute,
-		TunnelIdle: time.Hour, ClientHead: 10 * time.Second, ClientIdle: time.Minute, Idle: 75 * time.Second, Drain: 30 * time.Second,
-		MaxHead: 64 << 10, MaxFields: 128, ReloadPage: true,
-		BufferMax: 1 << 30, BufferTotal: 4 << 30, MaxStreams: 250, MaxLine: 16 << 10,
-	}
+	proxy := Proxy{Drain: 30 * time.Second, Site: proxy.Site{
+		Tries: 3, Protocols: []string{"websocket"}, Connect: time.Second, ResponseHead: time.Minute, ResponseIdle: 10 * time.Minute,
+		TunnelIdle: time.Hour, ClientHead: 10 * time.Second, ClientIdle: time.Minute, KeepAlive: 75 * time.Second,
+		ReloadPage: true,
+		BufferMax:  1 << 30, BufferTotal: 4 << 30, MaxStreams: 250,
+		Limits: &h1.Limits{Head: 64 << 10, Fields: 128, Line: 16 << 10},
+	}}
 	if d := cmp.Diff(proxy, c.Proxy, byText); d != "" {
 		t.Errorf("proxy (-want +got):\n%s", d)
 	}
@@ -230,7 +233,7 @@ error_on = []
 	if b.Capacity != 8 || !b.Default || a.Default || b.Origin.String() != "http://[::1]:8081" {
 		t.Errorf("unexpected second [[serve]]: %+v", b)
 	}
-	if c.Log.Access != "-" || c.Proxy.Tries != 5 || c.Proxy.Drain != 0 || c.Proxy.Idle != time.Hour || len(c.Proxy.TrustedProxies) != 1 {
+	if c.Log.Access != "-" || c.Proxy.Tries != 5 || c.Proxy.Drain != 0 || c.Proxy.KeepAlive != time.Hour || len(c.Proxy.Trusted) != 1 {
 		t.Errorf("unexpected settings: log %+v, proxy %+v", c.Log, c.Proxy)
 	}
 }

@@ -14,10 +14,6 @@ import (
 )
 
 // Aliases for the routing cookie and its contents, so that callers need not import package proxy.
-type (
-	Cookie      = proxy.Cookie
-	Instruction = proxy.Instruction
-)
 
 // The cookie key file has one key per line. All keys verify, and the first also signs. A key is the
 // literal bytes of its line, so that applications in any language can read it.
@@ -129,7 +125,7 @@ func cookieKeyProblem(key string) string {
 
 // ReadCookie returns a Cookie that signs and verifies with the keys in file. Invalid lines yield
 // *[document.Errors]. Other errors mean that the file is unreadable, has unsafe permissions or has no key.
-func ReadCookie(file string) (*Cookie, error) {
+func ReadCookie(file string) (*proxy.Cookie, error) {
 	text, err := cookieKeyFile.read(file)
 	if err != nil {
 		return nil, err

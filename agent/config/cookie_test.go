@@ -144,7 +144,7 @@ func TestCookieSettings(t *testing.T) {
 		t.Fatalf("got %v, want cookie athena, 2 keys", c.Cookie)
 	}
 	now := time.Unix(1_790_000_000, 0)
-	in := Instruction{Do: proxy.Stick, Target: "app1", Expires: now.Add(time.Hour)}
+	in := proxy.Instruction{Do: proxy.Stick, Target: "app1", Expires: now.Add(time.Hour)}
 	for _, key := range []string{firstCookieKey, secondCookieKey} {
 		value, err := proxy.NewCookie("x", []byte(key)).Sign(in, now)
 		if err != nil {

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"time"
 
-	"backhand/proxy"
+	"backhand/proxy/route"
 )
 
 const exampleAuthURL = `"http://auth/verify"`
@@ -12,22 +12,22 @@ const exampleAuthURL = `"http://auth/verify"`
 // authTarget is the URL of a service whose farm is not resolved yet.
 type authTarget struct {
 	rewriteTarget
-	auth *proxy.ForwardAuth
+	auth *route.ForwardAuth
 }
 
 // readForwardAuth reads route.forward_auth. It returns nil if the route has none.
-func (p *parser) readForwardAuth(route *section) *proxy.ForwardAuth {
-	v := route.Get("forward_auth")
+func (p *parser) readForwardAuth(parent *section) *route.ForwardAuth {
+	v := parent.Get("forward_auth")
 	if v == nil {
 		return nil
 	}
 	if v.Raw != nil || v.IsList {
-		route.ReportWrongType("forward_auth", v, "a table, such as { url = "+exampleAuthURL+" }")
-		return &proxy.ForwardAuth{}
+		parent.ReportWrongType("forward_auth", v, "a table, such as { url = "+exampleAuthURL+" }")
+		return &route.ForwardAuth{}
 	}
-	s := route.Section("forward_auth")
+	s := parent.Section("forward_auth")
 	defer s.ReportUnknownKeys()
-	a := &proxy.ForwardAuth{
+	a := &route.ForwardAuth{
 		Chain: p.readChain(s), RequestFields: p.readHeaderEdits(s, "request_headers"),
 		Timeout: s.Duration("timeout", 10*time.Second, 100*time.Millisecond, time.Hour),
 	}

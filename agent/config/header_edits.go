@@ -6,17 +6,17 @@ import (
 	"slices"
 	"strings"
 
-	"backhand/proxy"
+	"backhand/proxy/route"
 )
 
 // readHeaderEdits reads a table of headers. TOML tables are unordered, so removals by prefix come
 // first, and additions last.
-func (p *parser) readHeaderEdits(s *section, key string) []proxy.Field {
+func (p *parser) readHeaderEdits(s *section, key string) []route.Field {
 	if v := s.Get(key); v != nil && (v.Raw != nil || v.IsList) {
 		s.ReportWrongType(key, v, `a table, such as { "X-Frame-Options" = "DENY", "Server" = "" }`)
 		return nil
 	}
-	var prefixes, set, replaced, added []proxy.Field
+	var prefixes, set, replaced, added []route.Field
 	table := s.Section(key)
 	for _, written := range table.Keys() {
 		reportError := func(problem any) { p.Errorf(table.LineOf(written), "%s %q: %v", table.Name(), written, problem) }
@@ -35,7 +35,7 @@ func (p *parser) readHeaderEdits(s *section, key string) []proxy.Field {
 				replaced = append(replaced, f)
 			case f.Add:
 				added = append(added, f)
-			case slices.ContainsFunc(set, func(o proxy.Field) bool { return strings.EqualFold(o.Name, name) }):
+			case slices.ContainsFunc(set, func(o route.Field) bool { return strings.EqualFold(o.Name, name) }):
 				reportError("duplicate header (names are case-insensitive): " +
 					"remove one, or use a list for several values")
 			default:
@@ -50,24 +50,24 @@ var lineBreak = regexp.MustCompile(`\s*\n\s*`)
 
 // headerValues returns a header's values, each a string (with line breaks folded), an integer,
 // true or a replacement.
-func headerValues(table *section, key string) (values []proxy.Field) {
+func headerValues(table *section, key string) (values []route.Field) {
 	v := table.Get(key)
 	if v == nil {
 		return nil
 	}
 	if table.IsEmptyList(key) {
-		return []proxy.Field{{}}
+		return []route.Field{{}}
 	}
 	for _, e := range v.Elements() {
 		pair := table.StringTable(key, e)
 		replace, hasReplace := pair["replace"]
 		_, isNumber := e.Raw.(int64)
 		if text, isString := e.Raw.(string); isString {
-			values = append(values, proxy.Field{Value: lineBreak.ReplaceAllString(strings.TrimSpace(text), " ")})
+			values = append(values, route.Field{Value: lineBreak.ReplaceAllString(strings.TrimSpace(text), " ")})
 		} else if isNumber || e.Raw == true { // false is ambiguous: it may mean removal
-			values = append(values, proxy.Field{Value: fmt.Sprint(e.Raw)})
+			values = append(values, route.Field{Value: fmt.Sprint(e.Raw)})
 		} else if pair["regex"] != "" && len(pair) == 2 && hasReplace {
-			values = append(values, proxy.Field{Regex: pair["regex"], Value: replace})
+			values = append(values, route.Field{Regex: pair["regex"], Value: replace})
 		} else if e.Raw == nil && !e.IsList {
 			table.ReportWrongType(key, e, `a quoted value, or exactly { regex = '^https:', replace = "http:" }`)
 		} else {

@@ -94,7 +94,7 @@ func TestTrustedProxies(t *testing.T) {
 		{`"/missing"`, "deny = ['192.0.2.9']", "f:2: proxy.trusted_proxies: "},
 	} {
 		text := "cluster = 'web'\nproxy.trusted_proxies = [" + c.list + "]\n[[route]]\nanswer = 204\n" + c.rule
-		got := describeParsed(text, env, func(c *Config) string { return fmt.Sprint(c.Proxy.Cloudflare, len(c.Proxy.TrustedProxies)) })
+		got := describeParsed(text, env, func(c *Config) string { return fmt.Sprint(c.Proxy.Cloudflare, len(c.Proxy.Trusted)) })
 		if !strings.HasPrefix(got, c.want) {
 			t.Errorf("%s: got %s, want %s", c.list, got, c.want)
 		}

@@ -15,7 +15,7 @@ import (
 	"strings"
 
 	"backhand/gossip/node"
-	"backhand/proxy"
+	"backhand/proxy/route"
 )
 
 // Listen configures a listener for HTTP requests.
@@ -62,7 +62,7 @@ type Listen struct {
 	ClientCAs *x509.CertPool
 	ClientCA  string // path of the ClientCAs file
 	// ResponseFields are header edits for all responses except the agent's own pages.
-	ResponseFields []proxy.Field
+	ResponseFields []route.Field
 }
 
 // TLS reports whether the listener uses TLS.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"backhand/proxy"
+	"backhand/proxy/route"
 )
 
 // addListener adds l, or merges it into an earlier entry that differs only in its certificates, so
@@ -79,12 +79,12 @@ func (l listener) differingSettings(o listener) (keys []string) {
 }
 
 // normalizeEdits returns a copy of edits with lowercase header names, sorted by them.
-func normalizeEdits(edits []proxy.Field) []proxy.Field {
+func normalizeEdits(edits []route.Field) []route.Field {
 	edits = slices.Clone(edits)
 	for i := range edits {
 		edits[i].Name = strings.ToLower(edits[i].Name)
 	}
-	slices.SortStableFunc(edits, func(a, b proxy.Field) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortStableFunc(edits, func(a, b route.Field) int { return strings.Compare(a.Name, b.Name) })
 	return edits
 }
 

@@ -9,6 +9,9 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
+
+	"backhand/proxy"
+	"backhand/proxy/h1"
 )
 
 func TestListenValues(t *testing.T) {
@@ -226,20 +229,21 @@ max_line = 1000
 upgrade = ['WebSocket', 'mqtt/5']
 reload_page = false
 `, hostEnv())
-	want := Proxy{
-		Tries: 3, Upgrade: []string{"websocket", "mqtt/5"}, Connect: time.Second, ResponseHead: time.Minute, ResponseIdle: time.Second,
+	want := Proxy{Drain: 30 * time.Second, Site: proxy.Site{
+		Tries: 3, Protocols: []string{"websocket", "mqtt/5"}, Connect: time.Second, ResponseHead: time.Minute, ResponseIdle: time.Second,
 		Total: 2 * time.Minute, TunnelIdle: 24 * time.Hour, ClientHead: time.Second, ClientIdle: 2 * time.Second,
-		Idle: 75 * time.Second, Drain: 30 * time.Second, MaxBody: 10 << 20, MaxHead: 8 << 10, MaxFields: 50,
-		BufferMax: 1 << 30, BufferTotal: 4 << 30, MaxStreams: 250, MaxLine: 1000,
-	}
+		KeepAlive: 75 * time.Second, MaxBody: 10 << 20,
+		BufferMax: 1 << 30, BufferTotal: 4 << 30, MaxStreams: 250,
+		Limits: &h1.Limits{Head: 8 << 10, Fields: 50, Line: 1000},
+	}}
 	if d := cmp.Diff(want, c.Proxy); d != "" {
 		t.Errorf("(-want +got):\n%s", d)
 	}
-	if c := mustParse(t, "cluster = 'web'\nproxy.upgrade = []", hostEnv()); c.Proxy.Upgrade == nil || len(c.Proxy.Upgrade) != 0 {
-		t.Errorf("an empty list of protocols gives %#v, want an empty, non-nil list", c.Proxy.Upgrade)
+	if c := mustParse(t, "cluster = 'web'\nproxy.upgrade = []", hostEnv()); c.Proxy.Protocols == nil || len(c.Proxy.Protocols) != 0 {
+		t.Errorf("an empty list of protocols gives %#v, want an empty, non-nil list", c.Proxy.Protocols)
 	}
-	if c := mustParse(t, "cluster = 'web'\nproxy.max_head = '4KiB'", hostEnv()); c.Proxy.MaxLine != 4<<10 {
-		t.Errorf("max_line is %d, want no more than max_head", c.Proxy.MaxLine)
+	if c := mustParse(t, "cluster = 'web'\nproxy.max_head = '4KiB'", hostEnv()); c.Proxy.Limits.Line != 4<<10 {
+		t.Errorf("max_line is %d, want no more than max_head", c.Proxy.Limits.Line)
 	}
 }
 

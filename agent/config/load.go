@@ -9,7 +9,7 @@ import (
 
 	"backhand/candidacy"
 	"backhand/gossip/text/document"
-	"backhand/proxy"
+	"backhand/proxy/errorpage"
 )
 
 // MaxFileSize is the maximum size in bytes of a configuration file with all files that it includes.
@@ -114,7 +114,7 @@ type parser struct {
 	sharedChains map[string]*candidacy.Chain // by table name
 	dividedSites map[*section]*section       // see mergeRestatedRoutes
 	routePaths   map[string]bool             // see hasLongerRoute
-	errorPages   map[string]*proxy.ErrorPage // by path; nil if unusable
+	errorPages   map[string]*errorpage.Page  // by path; nil if unusable
 
 	// The parsed tables give line numbers to the cross-table checks. The slices are parallel to
 	// those in cfg.

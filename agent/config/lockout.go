@@ -23,7 +23,7 @@ func (c *Config) FindLockout(old *Config) (route, setting string) {
 		for _, peer := range c.listSuspectProxies(r) {
 			if before == nil {
 				plain := *c
-				plain.Proxy.TrustedProxies = nil
+				plain.Proxy.Trusted = nil
 				before, after, untrusting = old.newExplainer(), c.newExplainer(), plain.newExplainer()
 			}
 			for _, q := range c.listVisits(r, peer) {
@@ -48,7 +48,7 @@ func (c *Config) listSuspectProxies(r Route) (peers []netip.Addr) {
 	if len(r.Allow) == 0 && !clientOperand.MatchString(r.When) {
 		return nil
 	}
-	trusted := c.Proxy.TrustedProxies
+	trusted := c.Proxy.Trusted
 	isWithin := func(all []netip.Prefix, n netip.Prefix) bool {
 		return slices.ContainsFunc(all, func(p netip.Prefix) bool { return p.Bits() <= n.Bits() && p.Contains(n.Addr()) })
 	}

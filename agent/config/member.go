@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"backhand/gossip/text/document"
 	"backhand/gossip/node"
+	"backhand/gossip/text/document"
 )
 
 // Physical is a backend server without an agent. Its state and statistics are stored by name, so

@@ -9,6 +9,7 @@ import (
 	"backhand/candidacy"
 	"backhand/gossip/node"
 	"backhand/proxy"
+	"backhand/proxy/route"
 )
 
 func withMember(rawURL string) string {
@@ -85,7 +86,7 @@ func FuzzMemberURL(f *testing.F) {
 		if errs != nil {
 			t.Fatal(errs)
 		}
-		if _, err := proxy.NewRoutes([]proxy.Route{{Path: "/x", Farm: "jobs", To: path, Chain: chain}}); err != nil {
+		if _, err := proxy.NewRoutes([]route.Route{{Path: "/x", Farm: "jobs", To: path, Chain: chain}}); err != nil {
 			t.Errorf("%q has the path %q, which is invalid in a request: %v", text, path, err)
 		}
 		again, err := url.Parse(u.String())

@@ -13,6 +13,7 @@ import (
 	"strconv"
 
 	"backhand/gossip/text/document"
+	"backhand/proxy"
 )
 
 // parseOneTable opens a single table, for commands that must work despite errors elsewhere. It
@@ -63,7 +64,7 @@ func StateDir(path string) (string, error) {
 
 // CookieOf returns a Cookie with the keys from a file's cookie.key_file. It reads no other setting,
 // so it works if the file has errors or names files that the user cannot read.
-func CookieOf(path string) (*Cookie, error) {
+func CookieOf(path string) (*proxy.Cookie, error) {
 	text, err := readConfigFile(path)
 	if err != nil {
 		return nil, fmt.Errorf("%w (use --key-file to name the key file directly)", err)

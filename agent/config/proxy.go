@@ -2,7 +2,6 @@ package config
 
 import (
 	"errors"
-	"net/netip"
 	"path"
 	"slices"
 	"strings"
@@ -12,45 +11,16 @@ import (
 	"backhand/proxy/h1"
 )
 
-// Proxy configures retries, timeouts, size limits and trusted proxies. The defaults come from
-// packages proxy and h1.
+// Proxy is the table [proxy]. The defaults come from packages proxy and h1.
 type Proxy struct {
-	TrustedProxies []netip.Prefix // their X-Forwarded-* and Forwarded headers are kept
-	Cloudflare     bool           // trusted_proxies has "cloudflare"; see [proxy.Site.Cloudflare]
-	ClientHeader   string         // client address header of trusted proxies; "": X-Forwarded-For
-	ClientIP       bool           // also send the Client-IP header (mod_athena's client-ip)
-	Via            bool           // send Via to web servers too; many then stop compressing
-	ReloadPage     bool           // in an overload, ask browsers at unknown addresses to reload
-	Tries          int            // maximum number of members tried per request
-	Upgrade        []string       // protocols allowed in Upgrade; empty allows none
+	// Site has only the settings of this table. An empty BufferDir stands for node.state_dir.
+	proxy.Site
 
-	Connect      time.Duration // dial timeout, including the TLS handshake
-	ResponseHead time.Duration // timeout from the end of the request to the response headers
-	ResponseIdle time.Duration // maximum pause in a response body
-	Total        time.Duration // timeout from request headers to end of response; 0: none
-	TunnelIdle   time.Duration // idle timeout of an upgraded connection
-
-	ClientHead time.Duration // timeout from a request's first byte to the end of its headers
-	ClientIdle time.Duration // maximum pause of a client in sending a body or reading a response
-	Idle       time.Duration // keep-alive timeout of client connections
-	Drain      time.Duration // graceful shutdown timeout for requests in flight
-
+	Drain         time.Duration // graceful shutdown timeout for requests in flight
 	ShutdownDelay time.Duration // how long a stopping agent fails readiness but accepts requests
-
-	MaxBody    int64 // request body bytes; 0: no limit
-	MaxHead    int   // header bytes of a request or response
-	MaxFields  int   // header lines of a request or response
-	MaxLine    int   // bytes of a request line
-	MaxStreams int   // concurrent streams of an HTTP/2 connection
 
 	NoCompareAccess bool // compare_access = false: other agents may have other access rules
 	NoCompareRoutes bool // compare_routes = false: other agents may have other routes for a site
-
-	BufferDir   string // for the temporary files of buffered bodies. "": node.state_dir
-	BufferMax   int64  // bytes on disk per body
-	BufferTotal int64  // bytes on disk in total
-
-	Responses *proxy.ResponseRules // error pages and compression; may be nil
 }
 
 // maxHeaderBytesLimit caps proxy.max_head, because every connection can hold that much memory.
@@ -67,7 +37,7 @@ func (p *parser) readProxy(s *section) {
 	x.NoCompareAccess = !s.BoolOr("compare_access", true)
 	x.NoCompareRoutes = !s.BoolOr("compare_routes", true)
 	x.Tries = s.Integer("tries", proxy.DefaultTries, 1, 16)
-	x.Upgrade = p.readUpgrade(s)
+	x.Protocols = p.readUpgrade(s)
 
 	x.Connect = s.Duration("connect", proxy.DefaultConnect, 10*time.Millisecond, time.Minute)
 	x.ResponseHead = s.Duration("response_head", proxy.DefaultResponseHead, 100*time.Millisecond, day)
@@ -77,14 +47,15 @@ func (p *parser) readProxy(s *section) {
 
 	x.ClientHead = s.Duration("client_head", proxy.DefaultClientHead, 100*time.Millisecond, time.Hour)
 	x.ClientIdle = s.Duration("client_idle", proxy.DefaultClientIdle, 100*time.Millisecond, day)
-	x.Idle = s.Duration("idle", proxy.DefaultKeepAlive, time.Second, day)
+	x.KeepAlive = s.Duration("idle", proxy.DefaultKeepAlive, time.Second, day)
 	x.Drain = s.Duration("drain", 30*time.Second, 0, time.Hour)
 	x.ShutdownDelay = s.Duration("shutdown_delay", 0, 0, time.Hour)
 
 	x.MaxBody = s.Size("max_body", 0, 0, 1<<50)
-	x.MaxHead = int(s.Size("max_head", h1.DefaultHead, 1<<10, maxHeaderBytesLimit))
-	x.MaxFields = s.Integer("max_fields", h1.DefaultFields, 8, 4096)
-	x.MaxLine = int(s.Size("max_line", int64(min(h1.DefaultLine, x.MaxHead)), 256, int64(x.MaxHead)))
+	x.Limits = new(h1.Limits)
+	x.Limits.Head = int(s.Size("max_head", h1.DefaultHead, 1<<10, maxHeaderBytesLimit))
+	x.Limits.Fields = s.Integer("max_fields", h1.DefaultFields, 8, 4096)
+	x.Limits.Line = int(s.Size("max_line", int64(min(h1.DefaultLine, x.Limits.Head)), 256, int64(x.Limits.Head)))
 	x.MaxStreams = s.Integer("max_streams", proxy.DefaultMaxStreams, 1, 5000)
 
 	x.BufferDir = p.readBufferDir(s)
@@ -107,18 +78,6 @@ func (p *parser) readBufferDir(s *section) string {
 			s.FullKey(key), dir, err)
 	}
 	return dir
-}
-
-// Site returns a new Site with only the settings of the [proxy] table filled in.
-func (x *Proxy) Site() *proxy.Site {
-	return &proxy.Site{
-		Trusted: x.TrustedProxies, ClientIP: x.ClientIP, Via: x.Via, Tries: x.Tries, Protocols: x.Upgrade,
-		Connect: x.Connect, ResponseHead: x.ResponseHead, ResponseIdle: x.ResponseIdle, Total: x.Total, TunnelIdle: x.TunnelIdle,
-		ClientHead: x.ClientHead, ClientIdle: x.ClientIdle, KeepAlive: x.Idle,
-		MaxStreams: x.MaxStreams, ClientHeader: x.ClientHeader, Cloudflare: x.Cloudflare, ReloadPage: x.ReloadPage,
-		BufferDir: x.BufferDir, BufferMax: x.BufferMax, BufferTotal: x.BufferTotal, Responses: x.Responses,
-		MaxBody: x.MaxBody, Limits: &h1.Limits{Head: x.MaxHead, Fields: x.MaxFields, Line: x.MaxLine},
-	}
 }
 
 func (p *parser) readClientHeader(s *section) string {

@@ -7,21 +7,22 @@ import (
 
 	"backhand/gossip/node"
 	"backhand/proxy"
+	"backhand/proxy/route"
 )
 
 // Site compiles the routes, and returns a new site with the settings that apply before a member is
 // chosen. To serve requests, the caller adds the status page and the connection settings, and
 // replaces Origins, which have only Farm, URL and Default.
 func (c *Config) Site() (*proxy.Site, error) {
-	list := make([]proxy.Route, 0, len(c.Route))
+	list := make([]route.Route, 0, len(c.Route))
 	for _, r := range c.Route {
-		list = append(list, r.ProxyRoute())
+		list = append(list, r.Route)
 	}
 	routes, err := proxy.NewRoutes(list)
 	if err != nil {
 		return nil, err
 	}
-	site := c.Proxy.Site()
+	site := new(c.Proxy.Site)
 	site.BufferDir = cmp.Or(site.BufferDir, c.Node.StateDir)
 	site.Routes = routes
 	site.Cookie = c.Cookie
@@ -71,7 +72,7 @@ func (c *Config) Site() (*proxy.Site, error) {
 func (c *Config) listsAllNames() bool {
 	hasOtherCertificates := func(l Listen) bool { return len(l.Certificates) > 0 || l.BehindTLS }
 	servesOtherNames := func(r Route) bool { return r.Name == otherNamesRoute && r.Farm != "" }
-	return len(c.ACME.Names) > 0 && len(c.Proxy.TrustedProxies) == 0 &&
+	return len(c.ACME.Names) > 0 && len(c.Proxy.Trusted) == 0 &&
 		!slices.ContainsFunc(c.Listen, hasOtherCertificates) && !slices.ContainsFunc(c.Route, servesOtherNames)
 }
 

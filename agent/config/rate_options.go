@@ -6,10 +6,11 @@ import (
 
 	"backhand/gossip/wire"
 	"backhand/proxy"
+	"backhand/proxy/route"
 )
 
 // readRateOptions reads the settings that modify route.rate.
-func (p *parser) readRateOptions(s *section, r *proxy.Rules) {
+func (p *parser) readRateOptions(s *section, r *route.Rules) {
 	r.RateShared = s.Enum("rate_scope", "agent", "agent", "cluster") == "cluster"
 	r.RateHeaders = s.Bool("rate_headers")
 	r.RateBy, _ = s.String("rate_by", `"header:X-Api-Key"`)

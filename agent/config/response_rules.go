@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"backhand/proxy"
+	"backhand/proxy/errorpage"
+	"backhand/proxy/route"
 )
 
 // responseRuleKeys are the settings that [proxy] and [[route]] share for error pages and
@@ -16,8 +18,8 @@ import (
 var responseRuleKeys = []string{"error_pages", "intercept_errors", "compress", "compress_types", "compress_min_size"}
 
 // readResponseRules returns nil if the table has none of responseRuleKeys.
-func (p *parser) readResponseRules(s *section) *proxy.ResponseRules {
-	r := proxy.ResponseRules{
+func (p *parser) readResponseRules(s *section) *route.ResponseRules {
+	r := route.ResponseRules{
 		ErrorPages: p.readErrorPages(s), Compress: p.readCodings(s), CompressTypes: p.readMediaTypes(s),
 		CompressMinSize: s.Size("compress_min_size", 0, 0, 1<<30),
 	}
@@ -34,7 +36,7 @@ func (p *parser) readResponseRules(s *section) *proxy.ResponseRules {
 var errorPageKey = regexp.MustCompile(`^[45](\d\d|xx)$`)
 
 // readInterceptErrors reads intercept_errors: true, false or a list of statuses.
-func (p *parser) readInterceptErrors(s *section, r *proxy.ResponseRules) {
+func (p *parser) readInterceptErrors(s *section, r *route.ResponseRules) {
 	const key = "intercept_errors"
 	v := s.Get(key)
 	if v == nil {
@@ -56,7 +58,7 @@ func (p *parser) readInterceptErrors(s *section, r *proxy.ResponseRules) {
 	r.InterceptErrors = new(r.InterceptStatuses != nil)
 }
 
-func (p *parser) readErrorPages(s *section) map[string]*proxy.ErrorPage {
+func (p *parser) readErrorPages(s *section) map[string]*errorpage.Page {
 	const key, example = "error_pages", `"/etc/backhand/sorry.html"`
 	v := s.Get(key)
 	if v == nil {
@@ -66,7 +68,7 @@ func (p *parser) readErrorPages(s *section) map[string]*proxy.ErrorPage {
 		s.ReportWrongType(key, v, "a table, such as { 5xx = "+example+" }")
 		return nil
 	}
-	pages, table := map[string]*proxy.ErrorPage{}, s.Section(key)
+	pages, table := map[string]*errorpage.Page{}, s.Section(key)
 	for _, status := range table.Keys() {
 		file, ok := table.String(status, example)
 		switch line := table.LineOf(status); {
@@ -89,11 +91,11 @@ func (p *parser) readErrorPages(s *section) map[string]*proxy.ErrorPage {
 
 // loadErrorPage reads each file once, however many routes use it. It returns nil for an unusable
 // file, without which an agent can still start.
-func (p *parser) loadErrorPage(line int, key, file string) *proxy.ErrorPage {
+func (p *parser) loadErrorPage(line int, key, file string) *errorpage.Page {
 	if page, seen := p.errorPages[file]; seen {
 		return page
 	}
-	var page *proxy.ErrorPage
+	var page *errorpage.Page
 	content, err := p.env.ReadFile(file)
 	if err == nil {
 		page, err = proxy.NewErrorPage(file, content)
@@ -103,7 +105,7 @@ func (p *parser) loadErrorPage(line int, key, file string) *proxy.ErrorPage {
 			"%s %q is unusable: %v: correct the file, its path or its permissions", key, file, err)
 	}
 	if p.errorPages == nil {
-		p.errorPages = map[string]*proxy.ErrorPage{}
+		p.errorPages = map[string]*errorpage.Page{}
 	}
 	p.errorPages[file] = page
 	return page

@@ -16,68 +16,26 @@ import (
 	"time"
 	"unicode"
 
-	"backhand/candidacy"
 	"backhand/gossip/node"
 	"backhand/gossip/text/human"
 	"backhand/proxy"
+	"backhand/proxy/route"
 )
 
-// Route sends matching requests to a farm through a chain, redirects them, responds directly, or
-// only applies rules. See [proxy.Route].
+// Route is a [route.Route] as the file defines it. Its values are normalized: a Host is in lower case,
+// without a port, brackets or a final dot, and Path and To have no trailing slash unless they are "/".
+// Name is set if When is, and Farm is the first farm of a Split.
+//
+// The setting to is a URL whose host is the farm, such as "http://farm_one/reports/". Any other host
+// with a dot or port gets a single-member farm named host:port in Config.Farm.
 type Route struct {
-	Name   string   // for logs and metrics; always set if When is
-	Listen []uint16 // listener ports; empty matches all
-	Host   []string // lowercase, no port, brackets or final dot; may begin "*."; empty matches all
-	Path   string   // prefix of whole segments; no trailing slash unless it is "/"
-	Files  []string // globs for the last segment, such as "*.php"; empty matches all
-	When   string   // condition on the request; "" always matches
-	// PathRegex and HostRegex must match too. To and Redirect can use their groups.
-	PathRegex, HostRegex string
+	route.Route
 	// Source is the route's file and line, "site.toml:12", or "" if no files are included.
 	Source string
-
-	Redirect string
-	Answer   int
-	proxy.Rules
-
-	Farm string // "" if the route names no farm; the first of Split if that is set
-	// Split divides the clients between farms. It is nil for other routes.
-	Split proxy.Split
 	// InheritedFarms are the farms from which a route with a chain but no farm can choose.
 	InheritedFarms []string
-	// To replaces Path in the request sent to members; "" disables rewriting. It has no trailing
-	// slash unless it is "/". The setting is a URL whose host is the farm:
-	// "http://farm_one/reports/". Any other host with a dot or port gets a single-member farm named
-	// host:port in Config.Farm.
-	To string
-	// Chain picks the member. Default: see candidacy.DefaultChain, or nil without a farm.
-	Chain *candidacy.Chain
-	// WhenEmpty is the action if the chain leaves no member: "self", "any" or "503". The default is
-	// self if this host serves the farm; else, if all members are down, one whose health check got
-	// no response; else 503.
-	WhenEmpty string
-	// RetryOn lists the statuses (500, 502, 503, 504) on which an idempotent request is retried on
-	// another member. Default: none.
-	RetryOn []int
-	// ErrorOn lists the 5xx statuses that byError counts as failures. Default:
-	// [proxy.DefaultErrorOn].
-	ErrorOn []int
-	// Hedge is hedge = true: a copy of an overdue GET or HEAD is sent to a second member.
-	Hedge bool
-	// NoHedge is an explicit hedge = false. It overrides Hedge.
-	NoHedge bool
 	// Sitemap is the path of the file that names pages for KeepCopies. Default: none.
 	Sitemap string
-}
-
-// ProxyRoute returns the route as the proxy takes it.
-func (r Route) ProxyRoute() proxy.Route {
-	return proxy.Route{
-		Name: r.Name, Listen: r.Listen, Host: r.Host, Path: r.Path, Files: r.Files, When: r.When,
-		PathRegex: r.PathRegex, HostRegex: r.HostRegex, Redirect: r.Redirect, Answer: r.Answer, Rules: r.Rules,
-		Farm: r.Farm, Split: r.Split, To: r.To, Chain: r.Chain, WhenEmpty: r.WhenEmpty, RetryOn: r.RetryOn, ErrorOn: r.ErrorOn,
-		Hedge: r.Hedge, NoHedge: r.NoHedge,
-	}
 }
 
 func (p *parser) readRoute(s *section) {
@@ -138,7 +96,6 @@ func (p *parser) readRoute(s *section) {
 	r.WhenEmpty = s.Enum("when_empty", "", "self", "any", "503")
 	r.RetryOn = s.StatusCodes("retry_on", nil, "only 500, 502, 503, 504", func(n int64) bool { return n == 500 || (502 <= n && n <= 504) })
 	r.Hedge = s.Bool("hedge")
-	r.NoHedge = s.Has("hedge") && !r.Hedge
 	r.ErrorOn = s.StatusCodes("error_on", proxy.DefaultErrorOn(), "statuses from 500 to 599",
 		func(n int64) bool { return 500 <= n && n <= 599 })
 	p.cfg.Route, p.rewriteTargets = append(p.cfg.Route, r), append(p.rewriteTargets, target)
@@ -437,8 +394,8 @@ func routeListenValues(s *section) (texts []string) {
 func (p *parser) readDirectResponse(s *section, r *Route) (noFarm bool) {
 	var ok bool
 	r.Redirect, ok = s.String("redirect", `"https://example.com"`)
-	if strings.EqualFold(r.Redirect, proxy.RedirectHTTPS) {
-		r.Redirect = proxy.RedirectHTTPS
+	if strings.EqualFold(r.Redirect, route.RedirectHTTPS) {
+		r.Redirect = route.RedirectHTTPS
 	}
 	if err := proxy.CheckRedirect(cmp.Or(r.Redirect, "?")); ok && err != nil && (r.Redirect == "" || !r.usesCaptures(r.Redirect)) {
 		p.Errorf(s.LineOf("redirect"), "route.redirect is %q: %v", r.Redirect, err)
@@ -453,7 +410,7 @@ func (p *parser) readDirectResponse(s *section, r *Route) (noFarm bool) {
 		p.Errorf(s.LineOf("answer"), "route.answer is %d: %v", r.Answer, err)
 	}
 	if s.Has(farmKey(s)) {
-		if r.ProxyRoute().Responds() {
+		if r.Responds() {
 			p.Errorf(s.LineOf(farmKey(s)), "route.%s conflicts with redirect or answer, "+
 				"which send no request to a member: remove one", farmKey(s))
 		}
@@ -466,13 +423,13 @@ func (p *parser) readDirectResponse(s *section, r *Route) (noFarm bool) {
 	s.Get("to")
 	s.Get("split")
 	for _, key := range balancingKeys {
-		if s.Has(key) && (key != "chain" || r.ProxyRoute().Responds()) {
+		if s.Has(key) && (key != "chain" || r.Responds()) {
 			p.Errorf(s.LineOf(key), "route.%s applies only to a route that names its farm: "+
 				"add farm, or remove it", key)
 		}
 	}
 	for _, key := range []string{"request_headers", "max_body", "response_head", "buffer", "rewrite_location", "hold", "retry_404", "keep_copies", "sticky"} {
-		if s.Has(key) && r.ProxyRoute().Responds() {
+		if s.Has(key) && r.Responds() {
 			p.Warnf(s.LineOf(key),
 				"route.%s has no effect on a route that sends no request to a member: remove it", key)
 		}
@@ -483,14 +440,14 @@ func (p *parser) readDirectResponse(s *section, r *Route) (noFarm bool) {
 // balancingKeys are the route settings that control member selection and retries.
 var balancingKeys = []string{"chain", "when_empty", "retry_on", "error_on", "hedge"}
 
-func (r Route) label() string { return r.ProxyRoute().Label() }
+func (r Route) label() string { return r.Label() }
 
 // nameRoutes ensures that every route has a distinct label in logs and metrics.
 func (p *parser) nameRoutes() {
 	conditions, named := map[string]int{}, map[string]int{}
 	for i := range p.cfg.Route {
 		r := &p.cfg.Route[i]
-		if r.Name == "" && r.ProxyRoute().IsConditional() {
+		if r.Name == "" && r.IsConditional() {
 			label := r.label()
 			conditions[label]++
 			r.Name = fmt.Sprintf("%s when#%d", label, conditions[label])
@@ -519,7 +476,7 @@ func (p *parser) checkRoutesAgainstListeners() {
 			p.Errorf(s.LineOf("client_cert"), "route.client_cert is set, but no listener requests "+
 				`client certificates: set client_ca = "/etc/backhand/clients.pem" in [[listen]]`)
 		}
-		if r.Redirect == proxy.RedirectHTTPS {
+		if r.Redirect == route.RedirectHTTPS {
 			p.warnIfNoHTTPS(s, "redirect")
 		}
 		p.warnIfNoHTTPS(s, "users")
@@ -535,7 +492,7 @@ func (p *parser) checkRoutesAgainstListeners() {
 }
 
 func usesClientCert(r Route) bool {
-	return r.ClientCert || slices.ContainsFunc(r.RequestFields, func(f proxy.Field) bool {
+	return r.ClientCert || slices.ContainsFunc(r.RequestFields, func(f route.Field) bool {
 		return strings.Contains(f.Value, "{client_subject}") || strings.Contains(f.Value, "{client_cert}")
 	})
 }
@@ -560,7 +517,7 @@ func (p *parser) checkRoutePorts(s *section) {
 
 // warnIfNoHTTPS warns if key is set but no request can arrive over HTTPS.
 func (p *parser) warnIfNoHTTPS(s *section, key string) {
-	if s.Has(key) && len(p.cfg.Proxy.TrustedProxies) == 0 && !slices.ContainsFunc(p.listeners, listener.mayServeHTTPS) {
+	if s.Has(key) && len(p.cfg.Proxy.Trusted) == 0 && !slices.ContainsFunc(p.listeners, listener.mayServeHTTPS) {
 		p.Warnf(s.LineOf(key), "%s requires HTTPS, but no request can arrive over HTTPS: add a "+
 			"[[listen]] with certificates, "+
 			"or add the proxy that terminates TLS to proxy.trusted_proxies", s.FullKey(key))
@@ -575,7 +532,7 @@ func hasPathPrefix(path, prefix string) bool {
 // warnRedirectLoop warns about a redirect to a path that the same route matches again.
 func (p *parser) warnRedirectLoop(s *section, r Route) {
 	to, _, _ := strings.Cut(r.Redirect, "?")
-	if strings.HasPrefix(to, "/") && !r.ProxyRoute().IsConditional() && len(r.Files) == 0 && hasPathPrefix(to, r.Path) &&
+	if strings.HasPrefix(to, "/") && !r.IsConditional() && len(r.Files) == 0 && hasPathPrefix(to, r.Path) &&
 		!strings.HasPrefix(to+"/", p.cfg.Status.Path) && !p.hasLongerRoute(to, r.Path) {
 		p.Warnf(s.LineOf("redirect"), "route.redirect %q is below the route's own path, "+
 			"which causes a redirect loop: set when = 'path == %q' to match only that path",
@@ -596,12 +553,12 @@ var ruleKeys = []string{
 const maxKeepCopies = 30 * 24 * time.Hour
 
 // readRules reads a route's access rules, limits and header edits.
-func (p *parser) readRules(s *section) proxy.Rules {
-	r := proxy.Rules{
+func (p *parser) readRules(s *section) route.Rules {
+	r := route.Rules{
 		NoInherit: !s.BoolOr("inherit", true), ClientCert: s.Bool("client_cert"), Rate: p.readRate(s), Users: p.readUsers(s),
 		MaxBody: s.Size("max_body", 0, 0, 1<<50), ResponseHead: s.Duration("response_head", 0, 100*time.Millisecond, 24*time.Hour),
 		RequestFields: p.readHeaderEdits(s, "request_headers"), ResponseFields: p.readHeaderEdits(s, "response_headers"),
-		Buffer:    proxy.Buffering(s.Enum("buffer", "", "true", "false", "request", "response")),
+		Buffer:    route.Buffering(s.Enum("buffer", "", "true", "false", "request", "response")),
 		Responses: p.readResponseRules(s), ForwardAuth: p.readForwardAuth(s),
 		RewriteLocation: s.Enum("rewrite_location", "", "true", "false", "always"),
 	}
@@ -639,14 +596,14 @@ func readOptionalBool(s *section, key string) *bool {
 	return nil
 }
 
-func (p *parser) readRate(s *section) proxy.Rate {
+func (p *parser) readRate(s *section) route.Rate {
 	burst := s.Integer("burst", 0, 1, 1e9)
 	text, ok := s.String("rate", `"10/s"`)
 	if !ok {
 		if s.Has("burst") && !s.Has("rate") {
 			p.Errorf(s.LineOf("burst"), `route.burst requires route.rate: add rate = "10/s"`)
 		}
-		return proxy.Rate{}
+		return route.Rate{}
 	}
 	rate, err := parseRate(text)
 	rate.Burst = burst
@@ -661,15 +618,15 @@ func (p *parser) readRate(s *section) proxy.Rate {
 var ratePattern = regexp.MustCompile(`^(\d{1,9}(?:\.\d\d?)?) *(?:r|reqs?|requests?)? *(?:/|per|p|in) *([\d.]*) *([a-z]+)$`)
 
 // parseRate parses forms such as "10/s", "10r/s", "10 rps", "100/10s", "5 per minute" and "0.5/s".
-func parseRate(text string) (proxy.Rate, error) {
+func parseRate(text string) (route.Rate, error) {
 	if m := ratePattern.FindStringSubmatch(strings.ToLower(text)); m != nil {
 		n, _ := strconv.ParseFloat(m[1], 64) // validated by ratePattern
 		if per, err := human.ParseDuration(cmp.Or(m[2], "1") + m[3]); err == nil && n > 0 && per > 0 && per <= 31*24*time.Hour {
 			whole := math.Ceil(n)
-			return proxy.Rate{Requests: int(whole), Per: time.Duration(float64(per) * (whole / n))}, nil
+			return route.Rate{Requests: int(whole), Per: time.Duration(float64(per) * (whole / n))}, nil
 		}
 	}
-	return proxy.Rate{}, errors.New(`use requests per period, such as "10/s", ` +
+	return route.Rate{}, errors.New(`use requests per period, such as "10/s", ` +
 		`"30/m" or "100/10s"; the burst is a separate setting: burst = 20`)
 }
 

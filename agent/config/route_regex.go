@@ -25,7 +25,7 @@ func (r *Route) usesCaptures(target string) bool {
 
 // checkRegex validates the route's regular expressions and a target that uses them.
 func (p *parser) checkRegex(s *section, r *Route) {
-	if key, err := r.ProxyRoute().CheckRegex(); err != nil {
+	if key, err := r.CheckRegex(); err != nil {
 		p.Errorf(s.LineOf(key), "route.%s: %v", key, err)
 	} else if problem := r.unmatchablePathRegex(); problem != "" {
 		p.Warnf(s.LineOf("path_regex"), "route.path_regex probably never matches: %s", problem)

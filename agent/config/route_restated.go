@@ -8,7 +8,7 @@ import (
 
 	"backhand/candidacy"
 	"backhand/gossip/text/human"
-	"backhand/proxy"
+	"backhand/proxy/route"
 )
 
 // mergeRestatedRoutes lets a file add to a route of another file, such as the one from setup, by
@@ -118,7 +118,7 @@ func without(all, some []string) []string {
 
 // respondsItself reports whether a route answers or redirects all of its requests.
 func respondsItself(s *section) bool {
-	redirectsAll := s.Has("redirect") && !strings.EqualFold(peekString(s, "redirect"), proxy.RedirectHTTPS)
+	redirectsAll := s.Has("redirect") && !strings.EqualFold(peekString(s, "redirect"), route.RedirectHTTPS)
 	return s.Has("answer") || redirectsAll
 }
 

@@ -9,6 +9,7 @@ import (
 	"backhand/candidacy"
 	"backhand/gossip/node"
 	"backhand/proxy"
+	"backhand/proxy/route"
 )
 
 func TestRewriteErrors(t *testing.T) {
@@ -246,7 +247,7 @@ func FuzzRewriteTo(f *testing.F) {
 			}
 		}
 		for _, farm := range names {
-			if _, err := proxy.NewRoutes([]proxy.Route{{Path: "/x", Farm: farm, To: g.path, Chain: c}}); err != nil {
+			if _, err := proxy.NewRoutes([]route.Route{{Path: "/x", Farm: farm, To: g.path, Chain: c}}); err != nil {
 				t.Errorf("%q gives farm %q and path %q, which the proxy rejects: %v", text, farm, g.path, err)
 			}
 		}

@@ -4,7 +4,7 @@ import (
 	"net/url"
 	"slices"
 
-	"backhand/proxy"
+	"backhand/proxy/route"
 )
 
 func (p *parser) readSitemap(s *section, r *Route) {
@@ -29,8 +29,8 @@ func (p *parser) collectSitemaps() {
 		if r.Sitemap == "" {
 			continue
 		}
-		m := proxy.Sitemap{Hosts: slices.Compact(slices.Sorted(slices.Values(hosts[i]))), Path: r.Sitemap}
-		isSame := func(o proxy.Sitemap) bool { return o.Path == m.Path && slices.Equal(o.Hosts, m.Hosts) }
+		m := route.Sitemap{Hosts: slices.Compact(slices.Sorted(slices.Values(hosts[i]))), Path: r.Sitemap}
+		isSame := func(o route.Sitemap) bool { return o.Path == m.Path && slices.Equal(o.Hosts, m.Hosts) }
 		switch line := p.routeTables[i].LineOf("sitemap"); {
 		case r.KeepCopies <= 0:
 			p.Warnf(line, `route.sitemap has no effect without copies: set keep_copies = "24h" in this route, or remove it`)

@@ -59,14 +59,14 @@ func (l *siteList) add(route int, farm string, names, aliases []string) *Site {
 
 // TakesAllPaths reports whether the route selects its requests only by their host and port.
 func (r Route) TakesAllPaths() bool {
-	return r.Path == "/" && len(r.Files) == 0 && !r.ProxyRoute().IsConditional()
+	return r.Path == "/" && len(r.Files) == 0 && !r.IsConditional()
 }
 
 // collectSites sets Config.Sites. All tables must have been read.
 func (p *parser) collectSites() {
 	l, isTaken := siteList{positions: map[siteKey]int{}}, map[string]bool{}
 	for _, r := range p.cfg.Route {
-		if r.TakesAllPaths() && (r.Farm != "" || r.ProxyRoute().Responds()) {
+		if r.TakesAllPaths() && (r.Farm != "" || r.Responds()) {
 			for _, host := range r.Host {
 				isTaken[host] = true
 			}

@@ -3,7 +3,7 @@ package config
 import (
 	"strings"
 
-	"backhand/proxy"
+	"backhand/proxy/route"
 )
 
 // maxSplitLabelLen limits the name of a route with a split, which agents send to each other.
@@ -39,7 +39,7 @@ func (p *parser) readSplit(s *section, r *Route) {
 }
 
 // readShares returns the table route.split, or nil after recording an error.
-func (p *parser) readShares(s *section) proxy.Split {
+func (p *parser) readShares(s *section) route.Split {
 	v := s.Get("split")
 	if v == nil {
 		return nil
@@ -49,7 +49,7 @@ func (p *parser) readShares(s *section) proxy.Split {
 		return nil
 	}
 	table := s.Section("split")
-	shares := proxy.Split{}
+	shares := route.Split{}
 	isValid := true
 	for _, farm := range table.Keys() {
 		shares[farm] = table.Integer(farm, -1, 0, 100)

@@ -29,7 +29,7 @@ func (p *parser) warnForgeableClients() {
 	}
 	warned := false
 	for _, l := range p.listeners {
-		warned = warned || warn(p.proxyTable, "trusted_proxies", p.cfg.Proxy.TrustedProxies, l)
+		warned = warned || warn(p.proxyTable, "trusted_proxies", p.cfg.Proxy.Trusted, l)
 		warn(l.section, "proxy_protocol", l.conf.ProxyProtocol, l)
 	}
 }

@@ -16,13 +16,13 @@ func (p *parser) readTrustedProxies(s *section) {
 	inline, files := splitNetworkFiles(s, key)
 	isCloudflare := func(it document.Item) bool { return strings.EqualFold(it.Text, "cloudflare") }
 	x.Cloudflare = slices.ContainsFunc(inline, isCloudflare)
-	x.TrustedProxies, _ = p.parseNetworks(s.FullKey(key), slices.DeleteFunc(inline, isCloudflare))
+	x.Trusted, _ = p.parseNetworks(s.FullKey(key), slices.DeleteFunc(inline, isCloudflare))
 	if x.Cloudflare {
-		x.TrustedProxies = append(x.TrustedProxies, proxy.CloudflareNetworks()...)
+		x.Trusted = append(x.Trusted, proxy.CloudflareNetworks()...)
 	}
 	for _, it := range files {
 		f := p.readNetworkFile(s.FullKey(key), it)
-		x.TrustedProxies = append(x.TrustedProxies, f.networks...)
+		x.Trusted = append(x.Trusted, f.networks...)
 		const format = "%s: %v: correct the file or its path"
 		switch {
 		case f.err == nil:

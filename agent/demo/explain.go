@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"backhand/agent"
+	"backhand/candidacy"
+	"backhand/proxy"
 )
 
 // maxSeeds limits the search for a seed. Every second seed is suitable.
@@ -42,9 +44,9 @@ func (c *cluster) printChainSteps(ctx context.Context, h *host) {
 // user has drained h or changed the chain, any seed will do.
 func (c *cluster) findSeed(ctx context.Context, h *host) uint64 {
 	client := agent.NewClient(c.stateDir(c.hosts[0]))
-	isHost := func(m agent.Mark) bool { return m.Name == h.name }
+	isHost := func(m candidacy.Mark) bool { return m.Name == h.name }
 	for seed := uint64(1); seed <= maxSeeds; seed++ {
-		e, err := client.Explain(ctx, agent.Question{Host: hostIP(0), Target: "/", Seed: &seed})
+		e, err := client.Explain(ctx, proxy.Question{Host: hostIP(0), Target: "/", Seed: &seed})
 		if err == nil && len(e.Steps) > 0 && slices.ContainsFunc(e.Steps[len(e.Steps)-1].Kept, isHost) {
 			return seed
 		}

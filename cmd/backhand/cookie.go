@@ -8,6 +8,7 @@ import (
 
 	"backhand/agent/config"
 	"backhand/gossip/text/human"
+	"backhand/proxy"
 )
 
 func cookieCommand() *cli.Command {
@@ -49,7 +50,7 @@ func cookieCommand() *cli.Command {
 }
 
 // loadCookieConfig loads the cookie signing keys from --key-file or the configuration file.
-func loadCookieConfig(c *cli.Context) (*config.Cookie, error) {
+func loadCookieConfig(c *cli.Context) (*proxy.Cookie, error) {
 	if file := c.String("key-file"); file != "" {
 		return config.ReadCookie(file)
 	}
@@ -62,7 +63,7 @@ func signCookie(c *cli.Context) error {
 		return err
 	}
 	now := time.Now()
-	value, err := cookie.Sign(config.Instruction{
+	value, err := cookie.Sign(proxy.Instruction{
 		Do: c.Args().Get(0), Target: c.Args().Get(1), Expires: now.Add(c.Duration("for")),
 	}, now)
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 	"backhand/agent/config"
 	"backhand/candidacy"
 	"backhand/gossip/text/human"
+	"backhand/proxy"
 )
 
 func explainCommand() *cli.Command {
@@ -85,7 +86,7 @@ func explainCommand() *cli.Command {
 }
 
 // fetchExplanation queries the running agent or, with --file, evaluates that configuration.
-func fetchExplanation(c *cli.Context, q agent.Question) (e agent.Explanation, err error) {
+func fetchExplanation(c *cli.Context, q proxy.Question) (e proxy.Explanation, err error) {
 	if !c.IsSet("file") {
 		client, err := agentClientFromFlags(c)
 		if err != nil {
@@ -103,13 +104,13 @@ func fetchExplanation(c *cli.Context, q agent.Question) (e agent.Explanation, er
 	return agent.ExplainFile(cfg, q)
 }
 
-func parseExplainRequest(c *cli.Context) (agent.Question, error) {
+func parseExplainRequest(c *cli.Context) (proxy.Question, error) {
 	host, target, ok := splitRequestURL(c.Args().First(), c.String("method"))
 	if !ok {
-		return agent.Question{}, usagef("explain: invalid URL %q, want http://host/path or /path",
+		return proxy.Question{}, usagef("explain: invalid URL %q, want http://host/path or /path",
 			c.Args().First())
 	}
-	q := agent.Question{
+	q := proxy.Question{
 		Method: c.String("method"), Host: host, Target: target,
 		Client: netip.IPv4Unspecified(), Header: http.Header{}, Node: c.String("node"),
 	}
@@ -206,7 +207,7 @@ type explainPrinter struct {
 }
 
 // printSteps prints the members that remain after each step, and why the others were dropped.
-func (p *explainPrinter) printSteps(e agent.Explanation) {
+func (p *explainPrinter) printSteps(e proxy.Explanation) {
 	p.printPreamble(e, "")
 	if reachedChain(e) {
 		if !e.Bound {
@@ -227,12 +228,12 @@ func (p *explainPrinter) printSteps(e agent.Explanation) {
 
 // reachedChain reports whether the request was routed to a chain. Among the responses that the
 // agent generates itself, only 503 indicates that a chain found no member.
-func reachedChain(e agent.Explanation) bool {
+func reachedChain(e proxy.Explanation) bool {
 	return len(e.Chain) > 0 && (e.Status == 0 || e.Status == http.StatusServiceUnavailable || len(e.Candidates) > 0 || e.Chosen != nil)
 }
 
 // printRoute prints the output for --file: only what the configuration determines.
-func (p *explainPrinter) printRoute(e agent.Explanation) {
+func (p *explainPrinter) printRoute(e proxy.Explanation) {
 	p.printPreamble(e, "")
 	if reachedChain(e) {
 		fmt.Fprintf(p.w, "goes to a member of farm %s, chosen by the chain: %s\n",
@@ -241,7 +242,7 @@ func (p *explainPrinter) printRoute(e agent.Explanation) {
 	p.printOutcome(e)
 }
 
-func routeHeading(e agent.Explanation) string {
+func routeHeading(e proxy.Explanation) string {
 	s := "route " + e.Route
 	if e.Route == "" {
 		s = "no route"
@@ -259,7 +260,7 @@ func routeHeading(e agent.Explanation) string {
 }
 
 // printRules prints the settings that apply to the request, and the source of inherited ones.
-func (p *explainPrinter) printRules(e agent.Explanation) {
+func (p *explainPrinter) printRules(e proxy.Explanation) {
 	for _, r := range e.Rules {
 		if r.From != "route "+e.Route {
 			r.Value += "  (from " + r.From + ")"
@@ -268,7 +269,7 @@ func (p *explainPrinter) printRules(e agent.Explanation) {
 	}
 }
 
-func (p *explainPrinter) printPreamble(e agent.Explanation, suffix string) {
+func (p *explainPrinter) printPreamble(e proxy.Explanation, suffix string) {
 	if e.Route != "" || len(e.Rules) > 0 {
 		fmt.Fprintln(p.w, routeHeading(e)+suffix)
 		if e.To != "" {
@@ -300,7 +301,7 @@ func (p *explainPrinter) printStepName(step string) {
 }
 
 // printRemaining prints the members in order, with the values that the step used.
-func (p *explainPrinter) printRemaining(step string, marks []agent.Mark) {
+func (p *explainPrinter) printRemaining(step string, marks []candidacy.Mark) {
 	all := make([]string, 0, len(marks))
 	for _, m := range marks {
 		all = append(all, formatMember(m))
@@ -320,7 +321,7 @@ func (p *explainPrinter) printRemaining(step string, marks []agent.Mark) {
 }
 
 // printDropped prints one line per member, with the reason.
-func (p *explainPrinter) printDropped(label string, marks []agent.Mark) {
+func (p *explainPrinter) printDropped(label string, marks []candidacy.Mark) {
 	more := len(marks) - maxDroppedShown
 	if more > 1 && !p.showAll { // "and 1 more" would take as much space as the member
 		marks = marks[:maxDroppedShown]
@@ -336,7 +337,7 @@ func (p *explainPrinter) printDropped(label string, marks []agent.Mark) {
 }
 
 // printTraces prints the position after each step for the members selected by --node.
-func (p *explainPrinter) printTraces(e agent.Explanation) {
+func (p *explainPrinter) printTraces(e proxy.Explanation) {
 	for i, t := range e.Traces {
 		if i > 0 {
 			fmt.Fprintln(p.w)
@@ -367,7 +368,7 @@ func (p *explainPrinter) printTraces(e agent.Explanation) {
 	}
 }
 
-func formatPosition(s agent.Place) string {
+func formatPosition(s proxy.Place) string {
 	note := human.Printable(s.Note)
 	switch {
 	case s.Place == 0 && note == "":
@@ -385,7 +386,7 @@ func formatPosition(s agent.Place) string {
 	return text
 }
 
-func (p *explainPrinter) printOutcome(e agent.Explanation) {
+func (p *explainPrinter) printOutcome(e proxy.Explanation) {
 	switch {
 	case e.Redirect != "" && e.Chosen == nil:
 		fmt.Fprintf(p.w, "the client is redirected to %s (%d)\n", human.Printable(e.Redirect), e.Status)
@@ -418,9 +419,9 @@ func (p *explainPrinter) printOutcome(e agent.Explanation) {
 }
 
 // noSuchMemberError returns the error for an unknown --node, listing the farm's members.
-func noSuchMemberError(name string, e agent.Explanation) error {
+func noSuchMemberError(name string, e proxy.Explanation) error {
 	var known []string
-	for _, marks := range [][]agent.Mark{e.Candidates, e.Unfit} {
+	for _, marks := range [][]candidacy.Mark{e.Candidates, e.Unfit} {
 		for _, m := range marks {
 			known = append(known, human.Printable(m.Name))
 		}
@@ -435,7 +436,7 @@ func noSuchMemberError(name string, e agent.Explanation) error {
 		e.Farm, name, strings.Join(known, ", "))
 }
 
-func formatMember(m agent.Mark) string {
+func formatMember(m candidacy.Mark) string {
 	s := human.Printable(m.Name)
 	if m.Self {
 		s += " (this node)"
@@ -447,7 +448,7 @@ func formatMember(m agent.Mark) string {
 }
 
 // printRoutingCookies prints the instruction in each routing cookie and its effect.
-func (p *explainPrinter) printRoutingCookies(e agent.Explanation) {
+func (p *explainPrinter) printRoutingCookies(e proxy.Explanation) {
 	for _, o := range e.Orders {
 		label := "routing cookie"
 		if o.Do != "" {

@@ -4,7 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"backhand/agent"
 	"backhand/proxy"
 )
 
@@ -42,7 +41,7 @@ func TestSplitRequestURL(t *testing.T) {
 func TestExplainedLastResort(t *testing.T) {
 	for action, want := range map[string]string{"": "", "forward": "", "any": "when_empty applied: any", "down": "may still work"} {
 		var b strings.Builder
-		var e agent.Explanation
+		var e proxy.Explanation
 		e.Action = action
 		(&explainPrinter{w: &b}).printOutcome(e)
 		if got := b.String(); (want == "" && got != "") || !strings.Contains(got, want) {
@@ -52,7 +51,7 @@ func TestExplainedLastResort(t *testing.T) {
 }
 
 func TestExplainSaysWhyABannedClientHasNoRoute(t *testing.T) {
-	e := agent.Explanation{Rules: []proxy.Met{{Key: "ban", Value: "192.0.2.7/32", From: "backhand ban"}}}
+	e := proxy.Explanation{Rules: []proxy.Met{{Key: "ban", Value: "192.0.2.7/32", From: "backhand ban"}}}
 	if got := routeHeading(e); !strings.Contains(got, "banned") {
 		t.Errorf("the heading %q does not mention the ban", got)
 	}

@@ -21,7 +21,7 @@ func TestDistortionReportsSystemdUnitLimits(t *testing.T) {
 		"quota of a container is ignored":        {"cpu.max", "50000 100000", Distortion{}},
 	} {
 		u := readSystemdUnit(fstest.MapFS{"cgroup.controllers": {}, c.file: {Data: []byte(c.text)}}, []procfs.Cgroup{{Path: "/" + group}})
-		h := &Host{samples: &samples{last: reading{systemdUnit: u, cpus: 4, memTotal: 1 << 30}}}
+		h := &Host{last: reading{systemdUnit: u, cpus: 4, memTotal: 1 << 30}}
 		if got := h.Distortion(); got != c.want {
 			t.Errorf("%s: %+v, want %+v", name, got, c.want)
 		}

@@ -37,11 +37,8 @@ type Host struct {
 	disks    blockdevice.FS
 	cgroups  fs.FS
 	syscalls *hostSyscalls
-	*samples // a pointer keeps Host comparable
-}
 
-// samples is what a Host remembers between two calls of Sample.
-type samples struct {
+	// These are remembered between two calls of Sample.
 	mu           sync.Mutex
 	last         reading
 	baselineCPU  procfs.CPUStat // counters from which idle time is measured
@@ -88,7 +85,7 @@ func NewHost(procRoot, cgroupRoot string) (*Host, error) {
 	if err := cmp.Or(procErr, err); err != nil {
 		return nil, fmt.Errorf("host metrics need the proc file system at %q: %w", procRoot, err)
 	}
-	h := &Host{samples: new(samples), proc: proc, disks: disks, cgroups: unpolledDir(cgroupRoot), syscalls: &hostSyscalls{
+	h := &Host{proc: proc, disks: disks, cgroups: unpolledDir(cgroupRoot), syscalls: &hostSyscalls{
 		allowedCPUs: currentCPUs, loadAverage: currentLoadAverage, ownCPUTime: processCPUTime,
 	}}
 	err = h.takeFirstReading()

@@ -23,7 +23,7 @@ var start = time.Date(2026, 11, 21, 12, 0, 0, 0, time.UTC)
 // newHost returns a Host that reads fixtures and has the given number of CPUs.
 func newHost(t *testing.T, proc, cgroup string, cpus int) *Host {
 	t.Helper()
-	h := &Host{samples: new(samples), cgroups: os.DirFS(filepath.Join("testdata/cgroup", cgroup)), syscalls: &hostSyscalls{
+	h := &Host{cgroups: os.DirFS(filepath.Join("testdata/cgroup", cgroup)), syscalls: &hostSyscalls{
 		allowedCPUs: firstCPUs(cpus), loadAverage: func() (float64, bool) { return 0, false }, ownCPUTime: noCPUTime,
 	}}
 	setProcRoot(t, h, filepath.Join("testdata/proc", proc))
@@ -236,7 +236,7 @@ func TestHostWithHiddenProcFiles(t *testing.T) {
 			CPUs: 2, Load1: 1, CPUIdle: 0.75, MemTotal: 2 * gib, MemAvailable: 5 * gib / 4,
 		}},
 	} {
-		h := &Host{samples: new(samples), cgroups: os.DirFS("testdata/cgroup/" + row.cgroup), syscalls: &hostSyscalls{
+		h := &Host{cgroups: os.DirFS("testdata/cgroup/" + row.cgroup), syscalls: &hostSyscalls{
 			allowedCPUs: firstCPUs(4), ownCPUTime: noCPUTime, loadAverage: func() (float64, bool) { return 1, true },
 		}}
 		setProcRoot(t, h, dir)

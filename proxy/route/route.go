@@ -64,8 +64,6 @@ type Route struct {
 	ErrorOn []int
 	// Hedge also sends an overdue GET or HEAD to a second member, so the request may run twice.
 	Hedge bool
-	// NoHedge disables hedging even if Hedge is set.
-	NoHedge bool
 }
 
 // RedirectHTTPS is the Route.Redirect value that redirects http requests to https and passes

@@ -8,7 +8,7 @@ import (
 	"reflect"
 	"time"
 
-	"backhand/proxy/internal/errorpage"
+	"backhand/proxy/errorpage"
 	"backhand/proxy/internal/filter/header"
 )
 
@@ -133,7 +133,7 @@ func (r *Rules) IsZero() bool {
 type ResponseRules struct {
 	// ErrorPages maps a status from 400 to 599, "4xx" or "5xx" to the body of the agents' own
 	// responses with that status. A nil page selects the built-in text.
-	ErrorPages map[string]*ErrorPage
+	ErrorPages map[string]*errorpage.Page
 	// InterceptErrors also uses ErrorPages for members' 5xx responses.
 	InterceptErrors *bool
 	// InterceptStatuses, unless it is nil, lists the statuses to which InterceptErrors applies
@@ -148,9 +148,6 @@ type ResponseRules struct {
 	// CompressMinSize is the length below which a body is not compressed. The default is 1 KiB.
 	CompressMinSize int64
 }
-
-// ErrorPage is an immutable body for error responses. [backhand/proxy.NewErrorPage] creates one.
-type ErrorPage errorpage.Opaque
 
 // Buffering selects the bodies that the agent stores, so that slow clients do not occupy a member's
 // workers. The zero value inherits the setting of the enclosing route. Only BufferNone streams a

@@ -59,3 +59,25 @@ func (s Split) Allows(override Split) bool {
 	}
 	return sum == 100
 }
+
+// ParseSplit parses and validates the result of [route.Split.String], such as "canary=5 web=95". A
+// percentage may end with a percent sign.
+func ParseSplit(text string) (Split, error) {
+	s := Split{}
+	for word := range strings.FieldsSeq(text) {
+		farm, number, _ := strings.Cut(word, "=")
+		percent, err := strconv.Atoi(strings.TrimSuffix(number, "%"))
+		if err != nil {
+			return nil, fmt.Errorf("invalid share %q: want a farm and a whole percentage, "+
+				"such as canary=5", word)
+		}
+		if _, isRepeated := s[farm]; isRepeated {
+			return nil, fmt.Errorf("farm %q has two shares", farm)
+		}
+		s[farm] = percent
+	}
+	if err := s.Check(); err != nil {
+		return nil, err
+	}
+	return s, nil
+}

@@ -206,7 +206,7 @@ func (b *List) refreshProtected() *Protected {
 	b.publishMu.Lock()
 	defer b.publishMu.Unlock()
 	p, cfg := &Protected{}, b.opt.Config()
-	p.AddNetworks(cfg.Proxy.TrustedProxies, "a trusted proxy")
+	p.AddNetworks(cfg.Proxy.Trusted, "a trusted proxy")
 	for _, l := range cfg.Listen {
 		p.AddNetworks(l.ProxyProtocol, "a trusted proxy")
 	}

@@ -19,6 +19,7 @@ import (
 	"backhand/agent/internal/upgrade"
 	"backhand/gossip/pace"
 	"backhand/proxy"
+	"backhand/proxy/route"
 	"backhand/status"
 )
 
@@ -43,7 +44,7 @@ type Keeper struct {
 
 type settings struct {
 	keepsCopies bool
-	sitemaps    []proxy.Sitemap
+	sitemaps    []route.Sitemap
 }
 
 // Prepare implements [component.Component].

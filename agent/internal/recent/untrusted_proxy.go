@@ -35,7 +35,7 @@ func (u *untrustedProxy) addFinding(info *status.Info, recorder *Recorder, cfg *
 		u.since = time.Time{}
 	case now.Sub(u.checkedAt) >= proxyCheckInterval:
 		u.checkedAt = now
-		u.update(recorder.Top(TopQuery{}, now).Clients, cfg.TrustedProxies, now)
+		u.update(recorder.Top(TopQuery{}, now).Clients, cfg.Trusted, now)
 	}
 	if !u.since.IsZero() {
 		info.Findings = append(info.Findings, finding.New(finding.Proxy,

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"backhand/agent/config"
 	"backhand/agent/internal/component/componenttest"
 	"backhand/candidacy"
+	"backhand/proxy/route"
 )
 
 // releasedDigests has a paragraph for each configuration: a line of routes, the route digests as a
@@ -40,7 +42,6 @@ certificates = [{ cert = '{dir}/site.pem', key = '{dir}/site.key' }]
 client_ca = '{dir}/ca.pem'
 `
 
-// Route digests depend on the names, order and nesting of the fields of config.Route.
 func TestDigestsMatchRelease(t *testing.T) {
 	t.Parallel()
 	golden, err := os.ReadFile(releasedDigests)
@@ -72,6 +73,52 @@ func TestDigestsMatchRelease(t *testing.T) {
 		if err := os.WriteFile(releasedDigests, []byte(text), 0o644); err != nil {
 			t.Fatal(err)
 		}
+	}
+}
+
+// A new field of a route must be added to describeRoute, or to the exceptions here.
+func TestEachSettingIsDescribed(t *testing.T) {
+	isLocal := regexp.MustCompile(`\.(Name|Host|Source|InheritedFarms)$`)
+	var r config.Route
+	r.ForwardAuth, r.Responses = new(route.ForwardAuth), new(route.ResponseRules)
+	var check func(name string, v reflect.Value)
+	check = func(name string, v reflect.Value) {
+		if s := reflect.Indirect(v); s.Kind() == reflect.Struct {
+			for field, value := range s.Fields() {
+				check(name+"."+field.Name, value)
+			}
+			return
+		}
+		before := describeRoute(new(config.Config), r)
+		setAnyValue(t, v)
+		if describeRoute(new(config.Config), r) == before && !isLocal.MatchString(name) {
+			t.Errorf("describeRoute ignores %s", name)
+		}
+	}
+	check("Route", reflect.ValueOf(&r))
+}
+
+func setAnyValue(t *testing.T, v reflect.Value) {
+	switch {
+	case v.Type() == reflect.TypeFor[*candidacy.Chain]():
+		chain, errs := candidacy.Builtin().Parse([]string{"byAge"})
+		if len(errs) > 0 {
+			t.Fatal(errs)
+		}
+		v.Set(reflect.ValueOf(chain))
+	case v.CanInt():
+		v.SetInt(1)
+	case v.Kind() == reflect.Bool:
+		v.SetBool(true)
+	case v.Kind() == reflect.String:
+		v.SetString("x")
+	case v.Kind() == reflect.Pointer:
+		v.Set(reflect.New(v.Type().Elem()))
+	case v.Kind() == reflect.Slice:
+		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
+	default:
+		v.Set(reflect.MakeMap(v.Type()))
+		v.SetMapIndex(reflect.ValueOf("x"), reflect.Zero(v.Type().Elem()))
 	}
 }
 

@@ -4,14 +4,10 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"reflect"
 	"slices"
-	"strings"
 
 	"backhand/agent/config"
 	"backhand/agent/internal/component"
-	"backhand/candidacy"
-	"backhand/proxy"
 )
 
 // siteListPrefix and a shared address name an entry whose routes are the names of all sites. It
@@ -95,70 +91,7 @@ func isAuthFarm(r *config.Route, farm string) bool {
 	return r.ForwardAuth != nil && r.ForwardAuth.Farm == farm && !slices.Contains(r.Farms(), farm)
 }
 
-// describeRoute returns the settings of r, without its hosts and without the values that are local
-// to a host: ports, paths and contents of files, header values that name the node, and environment
-// variables in headers and the body. Networks are left to the comparison of access rules.
-func describeRoute(cfg *config.Config, r config.Route) string {
-	local := fmt.Sprint(len(r.Listen) > 0, r.Users != "", r.Allow != nil, r.Deny != nil)
-	r.Name = ""
-	r.Host = nil
-	r.InheritedFarms = nil
-	r.Listen = nil
-	r.Users = ""
-	r.Allow = nil
-	r.Deny = nil
-	r.Files = slices.Sorted(slices.Values(r.Files))
-	r.Body = cfg.Hide(r.Body)
-	r.Source = ""
-	return string(appendSettings([]byte(local), cfg, reflect.ValueOf(r)))
-}
-
-// appendSettings appends a description of v. It covers new settings without being changed, and
-// omits those that are unset, so that versions with different settings agree.
-func appendSettings(b []byte, cfg *config.Config, v reflect.Value) []byte {
-	if chain, ok := reflect.TypeAssert[*candidacy.Chain](v); ok {
-		return fmt.Appendf(b, "%q", chain.Text())
-	}
-	if f, ok := reflect.TypeAssert[proxy.Field](v); ok {
-		if f.Value != "" && (f.Value == cfg.Node.Name || f.Value == cfg.Node.Zone) {
-			f.Value = "{node}"
-		}
-		if f.Regex != "" { // other rules keep the description of earlier versions
-			b = fmt.Appendf(b, "regex %q ", cfg.Hide(f.Regex))
-		}
-		return fmt.Appendf(b, "%q %q %t", strings.ToLower(f.Name), cfg.Hide(f.Value), f.Add)
-	}
-	b = append(b, '(')
-	switch v.Kind() {
-	case reflect.Pointer:
-		if !v.IsNil() {
-			b = appendSettings(b, cfg, v.Elem())
-		}
-	case reflect.Struct:
-		for field, value := range v.Fields() {
-			if field.IsExported() && !value.IsZero() {
-				b = appendSettings(append(b, field.Name...), cfg, value)
-			}
-		}
-	case reflect.Slice:
-		for i := range v.Len() {
-			b = appendSettings(b, cfg, v.Index(i))
-		}
-	case reflect.Map:
-		byKey := map[string]reflect.Value{}
-		for key, value := range v.Seq2() {
-			byKey[fmt.Sprint(key)] = value
-		}
-		for _, key := range slices.Sorted(maps.Keys(byKey)) {
-			b = appendSettings(append(b, key...), cfg, byKey[key])
-		}
-	default:
-		b = fmt.Appendf(b, "%#v", v)
-	}
-	return append(b, ')')
-}
-
-func isConditional(r *config.Route) bool { return r.ProxyRoute().IsConditional() }
+func isConditional(r *config.Route) bool { return r.IsConditional() }
 
 func servesFarm(cfg *config.Config, farm string) bool {
 	return slices.ContainsFunc(cfg.Serve, func(s config.Serve) bool { return s.Farm == farm })

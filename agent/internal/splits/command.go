@@ -15,7 +15,7 @@ import (
 	"backhand/gossip/node"
 	"backhand/gossip/text/human"
 	"backhand/gossip/text/spelling"
-	"backhand/proxy"
+	"backhand/proxy/route"
 )
 
 // Command changes or queries the shares of a route with a split.
@@ -38,7 +38,7 @@ func (c Command) Check() (err error) {
 	case c.Reset && c.Shares != "":
 		err = errors.New("a reset takes no shares")
 	case !c.Reset:
-		_, err = proxy.ParseSplit(c.Shares)
+		_, err = route.ParseSplit(c.Shares)
 	}
 	return err
 }
@@ -56,19 +56,19 @@ type splitQuery struct {
 	Route   string              `json:"route"`             // "" for all
 	Changes []replicated.Record `json:"changes,omitempty"` // to apply first
 	// UsedFor is a split that has the name Route on some load balancer; see releaseName.
-	UsedFor proxy.Split `json:"used_for,omitempty"`
+	UsedFor route.Split `json:"used_for,omitempty"`
 }
 
 type splitAnswer struct {
 	Farms  []string               `json:"farms"`                  // of all its routes
-	Splits map[string]proxy.Split `json:"splits"`                 // in the file, for all routes
+	Splits map[string]route.Split `json:"splits"`                 // in the file, for all routes
 	Former map[string][]string    `json:"former_names,omitempty"` // of all renamed routes
 	// These cover only the routes of the query.
 	HasRoute bool                      `json:"has_route"` // with or without a split
 	Empty    []string                  `json:"empty"`     // the farms without an available member
 	Entries  []replicated.Record       `json:"entries"`
 	Traffic  map[string][]node.Traffic `json:"traffic"`
-	Applied  map[string]proxy.Split    `json:"applied,omitempty"` // overrides in effect; not sent by 1.3
+	Applied  map[string]route.Split    `json:"applied,omitempty"` // overrides in effect; not sent by 1.3
 }
 
 func (s *Overrides) answer(q splitQuery) (splitAnswer, error) {
@@ -80,12 +80,12 @@ func (s *Overrides) answer(q splitQuery) (splitAnswer, error) {
 	}
 	s.storeCopies()
 	cfg, now := s.opt.Config(), time.Now()
-	out := splitAnswer{Splits: map[string]proxy.Split{}, Traffic: map[string][]node.Traffic{}}
+	out := splitAnswer{Splits: map[string]route.Split{}, Traffic: map[string][]node.Traffic{}}
 	for _, r := range cfg.Route {
 		if s.opt.Announce {
 			break // it accepts no clients
 		}
-		label := r.ProxyRoute().Label()
+		label := r.Label()
 		out.Farms, out.HasRoute = append(out.Farms, r.Farms()...), out.HasRoute || label == q.Route
 		if r.Split != nil {
 			out.Splits[label] = r.Split
@@ -97,7 +97,7 @@ func (s *Overrides) answer(q splitQuery) (splitAnswer, error) {
 	if q.Route == "" {
 		selected = slices.Collect(maps.Keys(out.Splits))
 	}
-	out.Former, out.Applied = map[string][]string{}, map[string]proxy.Split{}
+	out.Former, out.Applied = map[string][]string{}, map[string]route.Split{}
 	for _, r := range s.copyRoutes() {
 		if len(r.Former) > 0 && out.Splits[r.Name] != nil {
 			out.Former[r.Name] = r.Former
@@ -126,7 +126,7 @@ func (s *Overrides) answer(q splitQuery) (splitAnswer, error) {
 
 // checkMembers rejects shares with which a load balancer would have no member for the route. A
 // reset, for which shares is nil, applies the shares in each load balancer's file.
-func checkMembers(route string, shares proxy.Split, responses []splitResponse) error {
+func checkMembers(route string, shares route.Split, responses []splitResponse) error {
 	for _, r := range responses {
 		next := shares
 		if shares == nil && r.Applied[route] != nil {
@@ -156,7 +156,7 @@ func (s *Overrides) Execute(ctx context.Context, c Command) ([]Report, error) {
 	if err := c.Check(); err != nil {
 		return nil, err
 	}
-	shares, _ := proxy.ParseSplit(c.Shares) // nil for a query or a reset
+	shares, _ := route.ParseSplit(c.Shares) // nil for a query or a reset
 	confirms := func(r splitResponse) bool { return !c.isQuery() && listsFarms(r.Splits[c.Route], shares) }
 	responses := s.askUnderAllNames(ctx, splitQuery{Route: c.Route}, confirms)
 	if name := newNameOf(c.Route, responses); name != "" { // a rollback script must keep working
@@ -189,7 +189,7 @@ func (s *Overrides) Execute(ctx context.Context, c Command) ([]Report, error) {
 }
 
 // listsFarms reports whether file exists and has every farm that shares names, even with 0.
-func listsFarms(file, shares proxy.Split) bool {
+func listsFarms(file, shares route.Split) bool {
 	for farm := range shares {
 		if _, ok := file[farm]; !ok {
 			return false
@@ -199,7 +199,7 @@ func listsFarms(file, shares proxy.Split) bool {
 }
 
 // checkCommand rejects a route or shares that fit no load balancer, as they are probably mistyped.
-func (s *Overrides) checkCommand(route string, shares proxy.Split, responses []splitResponse) error {
+func (s *Overrides) checkCommand(route string, shares route.Split, responses []splitResponse) error {
 	var routes, farms, failures []string
 	for _, r := range responses {
 		if listsFarms(r.Splits[route], shares) {

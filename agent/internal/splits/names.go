@@ -7,14 +7,14 @@ import (
 	"time"
 
 	"backhand/agent/internal/replicated"
-	"backhand/proxy"
+	"backhand/proxy/route"
 )
 
 // This file lets a split command reach a route that only some load balancers have renamed.
 
 // isSameSite reports whether two splits can be versions of one route: one has all farms of the
 // other.
-func isSameSite(a, b proxy.Split) bool { return listsFarms(a, b) || listsFarms(b, a) }
+func isSameSite(a, b route.Split) bool { return listsFarms(a, b) || listsFarms(b, a) }
 
 // otherNames returns the names under which some load balancers have the route. It also returns
 // queries that release the former names that another site uses.

@@ -31,6 +31,7 @@ import (
 	"backhand/gossip/node"
 	"backhand/gossip/text/human"
 	"backhand/proxy"
+	"backhand/proxy/route"
 	"backhand/status"
 )
 
@@ -62,7 +63,7 @@ type Options struct {
 
 // Overrides is the component that holds the shares set by 'backhand split'. Every agent stores
 // and passes on all overrides, whether or not it has their routes. The keys of the table are route
-// labels, and the values come from [proxy.Split.String].
+// labels, and the values come from [route.Split.String].
 type Overrides struct {
 	component.Base
 	opt     Options
@@ -143,7 +144,7 @@ func (s *Overrides) TrackRoutes(cfg *config.Config) {
 }
 
 // releaseName makes routes forget a former name that another site uses for the given split.
-func (s *Overrides) releaseName(name string, usedFor proxy.Split) {
+func (s *Overrides) releaseName(name string, usedFor route.Split) {
 	s.mu.Lock()
 	for _, r := range s.routes {
 		if !isSameSite(r.File, usedFor) {
@@ -207,8 +208,8 @@ func (s *Overrides) applyChanges(changed []replicated.Entry) {
 
 // sharesOf returns the shares in effect for all farms of a route with a split. If they come from
 // an override, it returns that too.
-func (s *Overrides) sharesOf(r config.Route) (proxy.Split, *proxy.SplitOverride) {
-	o := s.Find(r.ProxyRoute().Label())
+func (s *Overrides) sharesOf(r config.Route) (route.Split, *proxy.SplitOverride) {
+	o := s.Find(r.Label())
 	if o == nil || !r.Split.Allows(o.Shares) {
 		return r.Split, nil
 	}
@@ -216,8 +217,8 @@ func (s *Overrides) sharesOf(r config.Route) (proxy.Split, *proxy.SplitOverride)
 }
 
 // overriddenShares returns the shares that an override gives to the farms in a file.
-func overriddenShares(file, override proxy.Split) proxy.Split {
-	shares := proxy.Split{}
+func overriddenShares(file, override route.Split) route.Split {
+	shares := route.Split{}
 	for farm := range file {
 		shares[farm] = override[farm]
 	}
@@ -229,7 +230,7 @@ func splitRoutes(cfg *config.Config) map[string]config.Route {
 	all := map[string]config.Route{}
 	for _, r := range cfg.Route {
 		if r.Split != nil {
-			all[r.ProxyRoute().Label()] = r
+			all[r.Label()] = r
 		}
 	}
 	return all

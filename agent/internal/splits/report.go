@@ -8,7 +8,7 @@ import (
 	"backhand/agent/internal/cluster"
 	"backhand/agent/internal/replicated"
 	"backhand/gossip/node"
-	"backhand/proxy"
+	"backhand/proxy/route"
 )
 
 // Package agent has public counterparts of these types and of Command, and documents their fields.
@@ -16,7 +16,7 @@ import (
 // Report is the state of a route with a split on all load balancers.
 type Report struct {
 	Route     string      `json:"route"`
-	Override  proxy.Split `json:"override,omitempty"`
+	Override  route.Split `json:"override,omitempty"`
 	By        string      `json:"by,omitempty"`
 	Nodes     []Node      `json:"load_balancers"`
 	Sides     []SideLoad  `json:"farms"`
@@ -26,8 +26,8 @@ type Report struct {
 // Node is the state of a split on one load balancer.
 type Node struct {
 	Name    string      `json:"name"`
-	Shares  proxy.Split `json:"shares,omitempty"`
-	File    proxy.Split `json:"file,omitempty"`
+	Shares  route.Split `json:"shares,omitempty"`
+	File    route.Split `json:"file,omitempty"`
 	Problem string      `json:"problem,omitempty"`
 }
 
@@ -42,9 +42,9 @@ type SideLoad struct {
 }
 
 // buildReports returns the report of one route or, for "", of all that have a split or an override.
-func (s *Overrides) buildReports(route string, responses []splitResponse) (all []Report) {
-	routes := []string{route}
-	if route == "" {
+func (s *Overrides) buildReports(name string, responses []splitResponse) (all []Report) {
+	routes := []string{name}
+	if name == "" {
 		routes = slices.Collect(maps.Keys(*s.byRoute.Load()))
 		for _, r := range responses {
 			routes = slices.AppendSeq(routes, maps.Keys(r.Splits))
@@ -52,10 +52,10 @@ func (s *Overrides) buildReports(route string, responses []splitResponse) (all [
 		routes = slices.DeleteFunc(routes, func(name string) bool { return newNameOf(name, responses) != "" })
 		slices.Sort(routes)
 	}
-	for _, route := range slices.Compact(routes) {
-		latest, _ := s.table.Get(route)
-		report := Report{Route: route, By: latest.By, Sides: sumSides(route, responses), Nodes: []Node{}}
-		report.Override, _ = proxy.ParseSplit(latest.Value) // nil after a reset
+	for _, name := range slices.Compact(routes) {
+		latest, _ := s.table.Get(name)
+		report := Report{Route: name, By: latest.By, Sides: sumSides(name, responses), Nodes: []Node{}}
+		report.Override, _ = route.ParseSplit(latest.Value) // nil after a reset
 		for _, r := range responses {
 			isRouted := func(side SideLoad) bool { return slices.Contains(r.Farms, side.Farm) }
 			switch {
@@ -64,7 +64,7 @@ func (s *Overrides) buildReports(route string, responses []splitResponse) (all [
 			case r.err != nil:
 				report.Nodes = append(report.Nodes, Node{Name: r.node.Name, Problem: r.err.Error()})
 			case r.HasRoute || slices.ContainsFunc(report.Sides, isRouted): // not just other sites
-				report.Nodes = append(report.Nodes, describeSplitNode(route, latest, r))
+				report.Nodes = append(report.Nodes, describeSplitNode(name, latest, r))
 			}
 		}
 		all = append(all, report)
@@ -72,21 +72,21 @@ func (s *Overrides) buildReports(route string, responses []splitResponse) (all [
 	return all
 }
 
-func describeSplitNode(route string, latest replicated.Entry, r splitResponse) Node {
-	file := r.Splits[route]
+func describeSplitNode(name string, latest replicated.Entry, r splitResponse) Node {
+	file := r.Splits[name]
 	n := Node{Name: r.node.Name, Shares: file, File: file}
 	value := ""
-	if i := slices.IndexFunc(r.Entries, func(e replicated.Record) bool { return e.Key == route }); i >= 0 {
+	if i := slices.IndexFunc(r.Entries, func(e replicated.Record) bool { return e.Key == name }); i >= 0 {
 		value = r.Entries[i].Value
 	}
-	override, _ := proxy.ParseSplit(value) // nil after a reset
+	override, _ := route.ParseSplit(value) // nil after a reset
 	switch {
 	case file == nil:
 		n.Problem = "its file has no split in a route with this name"
 	case file.Allows(override):
 		n.Shares = overriddenShares(file, override)
 	case override != nil:
-		if kept := r.Applied[route]; kept != nil {
+		if kept := r.Applied[name]; kept != nil {
 			n.Shares = overriddenShares(file, kept)
 		}
 		n.Problem = fmt.Sprintf("its file lists other farms, so it keeps %v", n.Shares)

@@ -9,7 +9,7 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/internal/replicated"
-	"backhand/proxy"
+	"backhand/proxy/route"
 )
 
 // Overrides are stored by route name, and the default name changes with a route's hosts and path.
@@ -29,7 +29,7 @@ const (
 type trackedRoute struct {
 	Name   string      `json:"name"`
 	Former []string    `json:"former_names,omitempty"` // the latest first
-	File   proxy.Split `json:"split"`
+	File   route.Split `json:"split"`
 	// Applied is the latest command that fitted File. It stays if the table's entry does not fit.
 	Applied replicated.Record `json:"applied,omitzero"`
 
@@ -49,10 +49,10 @@ func newTrackedRoutes(cfg *config.Config) (routes []*trackedRoute) {
 			continue
 		}
 		t := &trackedRoute{
-			Name: r.ProxyRoute().Label(), File: r.Split,
+			Name: r.Label(), File: r.Split,
 			Host: r.Host, Path: r.Path, Files: r.Files, Listen: r.Listen,
 		}
-		if r.ProxyRoute().IsConditional() {
+		if r.IsConditional() {
 			sum := sha256.Sum256(fmt.Appendf(nil, "%q%q%q", r.When, r.PathRegex, r.HostRegex))
 			t.Condition = fmt.Sprintf("%x", sum[:8])
 		}
@@ -62,8 +62,8 @@ func newTrackedRoutes(cfg *config.Config) (routes []*trackedRoute) {
 }
 
 // sharesIn returns the shares of an entry, or nil for a reset or a value of a later version.
-func sharesIn(e replicated.Record) proxy.Split {
-	shares, _ := proxy.ParseSplit(e.Value)
+func sharesIn(e replicated.Record) route.Split {
+	shares, _ := route.ParseSplit(e.Value)
 	return shares
 }
 

@@ -9,7 +9,7 @@ import (
 	"backhand/agent/config"
 	"backhand/agent/internal/component/componenttest"
 	"backhand/agent/internal/replicated"
-	"backhand/proxy"
+	"backhand/proxy/route"
 )
 
 // blueGreenRoutes returns routes with a split. "|" separates routes, and ";" their settings.
@@ -74,7 +74,7 @@ func TestOverrideFollowsEditOrWarns(t *testing.T) {
 }
 
 func TestCommandsReachTheOtherNamesOfARoute(t *testing.T) {
-	file := proxy.Split{"blue": 100, "green": 0}
+	file := route.Split{"blue": 100, "green": 0}
 	routes := []*trackedRoute{ // on three load balancers
 		{Name: "/", File: file},
 		{Name: "eu", File: file, Former: []string{"/"}},
@@ -105,17 +105,17 @@ func TestCommandsReachTheOtherNamesOfARoute(t *testing.T) {
 }
 
 func TestFormerNameOfAnotherSiteIsReleased(t *testing.T) {
-	file := proxy.Split{"blue": 100, "green": 0}
+	file := route.Split{"blue": 100, "green": 0}
 	responses := make([]splitResponse, 2)
-	responses[0].Splits, responses[0].Former = map[string]proxy.Split{"shop": file}, map[string][]string{"shop": {"/"}}
-	for route, other := range map[string]string{"shop": "/", "/": "shop"} {
-		responses[1].Splits = map[string]proxy.Split{"/": file}
-		if names, releases := otherNames(route, responses); !slices.Equal(names, []string{other}) || len(releases) > 0 {
-			t.Errorf("%s, same site: names %q, releases %v", route, names, releases)
+	responses[0].Splits, responses[0].Former = map[string]route.Split{"shop": file}, map[string][]string{"shop": {"/"}}
+	for name, other := range map[string]string{"shop": "/", "/": "shop"} {
+		responses[1].Splits = map[string]route.Split{"/": file}
+		if names, releases := otherNames(name, responses); !slices.Equal(names, []string{other}) || len(releases) > 0 {
+			t.Errorf("%s, same site: names %q, releases %v", name, names, releases)
 		}
-		responses[1].Splits["/"] = proxy.Split{"api": 100, "green": 0}
-		if names, releases := otherNames(route, responses); len(names) > 0 || len(releases) != 1 || releases[0].Route != "/" {
-			t.Errorf("%s, another site: names %q, releases %v", route, names, releases)
+		responses[1].Splits["/"] = route.Split{"api": 100, "green": 0}
+		if names, releases := otherNames(name, responses); len(names) > 0 || len(releases) != 1 || releases[0].Route != "/" {
+			t.Errorf("%s, another site: names %q, releases %v", name, names, releases)
 		}
 	}
 }

@@ -5,12 +5,12 @@ import (
 	"testing"
 
 	"backhand/gossip/node"
-	"backhand/proxy"
+	"backhand/proxy/route"
 )
 
 func TestSplitLeavesOtherSitesAlone(t *testing.T) {
-	parse := func(text string) proxy.Split {
-		s, _ := proxy.ParseSplit(text)
+	parse := func(text string) route.Split {
+		s, _ := route.ParseSplit(text)
 		return s
 	}
 	const shop, api, silent, reset = "blue=100 green=0", "api=100 green=0", "", ""
@@ -30,8 +30,8 @@ func TestSplitLeavesOtherSitesAlone(t *testing.T) {
 		{shop + " red=0", "red=100", "blue=100", false},
 	} {
 		responses := []splitResponse{{node: &node.Node{ID: node.ID{1}}}, {node: &node.Node{ID: node.ID{2}}}}
-		responses[0].Splits = map[string]proxy.Split{"/": parse(c.peer)}
-		responses[1].Splits = map[string]proxy.Split{"/": parse(shop)}
+		responses[0].Splits = map[string]route.Split{"/": parse(c.peer)}
+		responses[1].Splits = map[string]route.Split{"/": parse(shop)}
 		if c.peer == silent {
 			responses[0].err = errors.New("silent")
 		}

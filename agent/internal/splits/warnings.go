@@ -7,7 +7,7 @@ import (
 	"backhand/agent/config"
 	"backhand/agent/internal/replicated"
 	"backhand/gossip/text/human"
-	"backhand/proxy"
+	"backhand/proxy/route"
 )
 
 // State lets a command predict the effect of a reload on the overrides.
@@ -39,7 +39,7 @@ func (s State) applyConfig(cfg *config.Config) (routes []*trackedRoute, warnings
 		r, shares := successors[old], sharesIn(old.Applied)
 		predecessors[r] = old
 		sendsAllToFarm := func(r config.Route) bool {
-			return r.Split == nil && shares[r.Farm] == 100 && r.ProxyRoute().Label() == old.Name
+			return r.Split == nil && shares[r.Farm] == 100 && r.Label() == old.Name
 		}
 		if shares != nil && (r == nil || !r.usesShares(shares)) && !slices.ContainsFunc(cfg.Route, sendsAllToFarm) {
 			warnings = append(warnings, lostOverrideWarning(cfg, old.Name, old.Applied))
@@ -63,7 +63,7 @@ func (s State) applyConfig(cfg *config.Config) (routes []*trackedRoute, warnings
 }
 
 // usesShares reports whether the given shares are in effect, from an override or from the file.
-func (r *trackedRoute) usesShares(shares proxy.Split) bool {
+func (r *trackedRoute) usesShares(shares route.Split) bool {
 	current := sharesIn(r.Applied)
 	if current == nil {
 		current = r.File

@@ -19,6 +19,8 @@ import (
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 	"backhand/proxy"
+	"backhand/proxy/errorpage"
+	"backhand/proxy/route"
 )
 
 // The site under test and the other site differ by their loopback addresses.
@@ -228,18 +230,18 @@ func newSpoilingSite(t *testing.T) *proxy.Site {
 	if errs != nil {
 		t.Fatal(errs)
 	}
-	routes, err := proxy.NewRoutes([]proxy.Route{
-		{Farm: "web", Chain: chain, Rules: proxy.Rules{
-			ResponseFields: []proxy.Field{{Name: "Content-Security-Policy", Value: "img-src *"}},
+	routes, err := proxy.NewRoutes([]route.Route{
+		{Farm: "web", Chain: chain, Rules: route.Rules{
+			ResponseFields: []route.Field{{Name: "Content-Security-Policy", Value: "img-src *"}},
 		}},
-		{Path: "/link", Answer: 200, Rules: proxy.Rules{
+		{Path: "/link", Answer: 200, Rules: route.Rules{
 			ContentType: "text/html", Body: `<link rel="icon" href="data:,"><script>location = "/page/1"</script>`,
 		}},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &proxy.Site{Routes: routes, ReloadPage: true, Responses: &proxy.ResponseRules{
-		ErrorPages: map[string]*proxy.ErrorPage{"5xx": errorPage}, InterceptErrors: new(true),
+	return &proxy.Site{Routes: routes, ReloadPage: true, Responses: &route.ResponseRules{
+		ErrorPages: map[string]*errorpage.Page{"5xx": errorPage}, InterceptErrors: new(true),
 	}}
 }

@@ -19,6 +19,7 @@ import (
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 	"backhand/proxy"
+	"backhand/proxy/route"
 )
 
 // protectedPrefixes lists the path prefixes that are configured both as proxy routes and as
@@ -124,10 +125,10 @@ func explainerOf(t *testing.T, places []string) func(path string) proxy.Explanat
 	if errs != nil {
 		t.Fatal(errs)
 	}
-	var list []proxy.Route
+	var list []route.Route
 	for i, p := range places {
-		rules := proxy.Rules{Deny: []netip.Prefix{netip.MustParsePrefix(fmt.Sprintf("192.0.2.%d/32", i))}}
-		list = append(list, proxy.Route{Path: p, Farm: "web", Chain: chain, WhenEmpty: "self", Rules: rules})
+		rules := route.Rules{Deny: []netip.Prefix{netip.MustParsePrefix(fmt.Sprintf("192.0.2.%d/32", i))}}
+		list = append(list, route.Route{Path: p, Farm: "web", Chain: chain, WhenEmpty: "self", Rules: rules})
 	}
 	routes, err := proxy.NewRoutes(list)
 	if err != nil {

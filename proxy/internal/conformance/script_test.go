@@ -15,6 +15,7 @@ import (
 	"backhand/candidacy"
 	"backhand/gossip/node"
 	"backhand/proxy"
+	"backhand/proxy/route"
 )
 
 // scriptCase is one conformance case: a scripted exchange between a client and an origin through
@@ -89,7 +90,7 @@ func startFront(t *testing.T, physical string, s *proxy.Site) (*proxy.Handler, n
 	}
 	s.Via = true // by default Via is not sent to web servers, contrary to RFC 9110, section 7.6.3
 	var err error
-	s.Routes, err = proxy.NewRoutes([]proxy.Route{{Path: "/", Farm: "web", Chain: chain, Rules: streamed}})
+	s.Routes, err = proxy.NewRoutes([]route.Route{{Path: "/", Farm: "web", Chain: chain, Rules: streamed}})
 	if err != nil {
 		t.Fatal(err)
 	}

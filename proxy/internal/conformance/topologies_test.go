@@ -16,6 +16,7 @@ import (
 	"backhand/candidacy"
 	"backhand/gossip/node"
 	"backhand/proxy"
+	"backhand/proxy/route"
 )
 
 // topologies lists the topologies to test. Each function starts one or two agents in front of a
@@ -31,7 +32,7 @@ var topologies = map[string]func(t *testing.T, server *url.URL, cfg proxy.Server
 func startOneAgent(t *testing.T, server *url.URL, cfg proxy.ServerConfig) string {
 	t.Helper()
 	ln := listenAt(t, "127.0.0.1")
-	routes, err := proxy.NewRoutes([]proxy.Route{{Rules: streamed}})
+	routes, err := proxy.NewRoutes([]route.Route{{Rules: streamed}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -57,7 +58,7 @@ func startTwoAgentsWithTLS(t *testing.T, server *url.URL, cfg proxy.ServerConfig
 }
 
 // streamed lets request bodies keep their framing and trailers, which the tests examine.
-var streamed = proxy.Rules{Buffer: proxy.BufferNone}
+var streamed = route.Rules{Buffer: route.BufferNone}
 
 // startAgentPair returns the front's address, and the handlers of the front and the member.
 func startAgentPair(t *testing.T, server *url.URL, cfg proxy.ServerConfig) (string, *proxy.Handler, *proxy.Handler) {
@@ -68,7 +69,7 @@ func startAgentPair(t *testing.T, server *url.URL, cfg proxy.ServerConfig) (stri
 	if errs != nil {
 		t.Fatal(errs)
 	}
-	routes, err := proxy.NewRoutes([]proxy.Route{{Farm: "web", Chain: chain, Rules: streamed}})
+	routes, err := proxy.NewRoutes([]route.Route{{Farm: "web", Chain: chain, Rules: streamed}})
 	if err != nil {
 		t.Fatal(err)
 	}

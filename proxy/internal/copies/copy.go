@@ -19,7 +19,7 @@ import (
 
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/compression"
-	"backhand/proxy/internal/errorpage"
+	"backhand/proxy/errorpage"
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/memory"
 )

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"backhand/proxy/h1"
+	"backhand/proxy/route"
 )
 
 // A file of copies has fileHeader, and then records. Each has its length and its CRC-32 in four
@@ -90,7 +91,7 @@ func (s *Store) listSaved() (all []savedCopy) {
 			At: c.at, Took: c.took, copy: c,
 		}
 		if e.source != nil {
-			saved.Sitemap = e.source.name()
+			saved.Sitemap = e.source.Name()
 		}
 		all = append(all, saved)
 	}
@@ -101,7 +102,7 @@ var errDamaged = errors.New("the file is damaged, incomplete or from a later rel
 
 // Restore adds the copies that Save has written, as far as their ages, the current routes and the
 // memory allow. It stops at the first damaged record.
-func (s *Store) Restore(r io.Reader, sitemaps []Sitemap) error {
+func (s *Store) Restore(r io.Reader, sitemaps []route.Sitemap) error {
 	s.mu.Lock()
 	s.setSources(sitemaps)
 	s.mu.Unlock()
@@ -170,7 +171,7 @@ func (s *Store) restore(saved savedCopy) {
 		return
 	}
 	s.listOf(e).MoveToBack(e.element)
-	if i := slices.IndexFunc(s.sources, func(src *source) bool { return src.name() == saved.Sitemap }); i >= 0 {
+	if i := slices.IndexFunc(s.sources, func(src *source) bool { return src.Name() == saved.Sitemap }); i >= 0 {
 		e.setSource(s.sources[i])
 	}
 	e.modified, e.isChanged = saved.Modified, saved.IsChanged

@@ -1,7 +1,6 @@
 package copies
 
 import (
-	"cmp"
 	"errors"
 	"io"
 	"net/http"
@@ -11,24 +10,15 @@ import (
 
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/sitemap"
+	"backhand/proxy/route"
 )
 
 // A sitemap is read every readInterval, or after rereadInterval if the application has failed.
 const readInterval, rereadInterval = time.Hour, 10 * time.Minute
 
-// Sitemap is the setting of one route.
-type Sitemap struct {
-	Hosts []string // in lower case, without ports or wildcards
-	Path  string
-}
-
-func (m Sitemap) equals(o Sitemap) bool { return m.Path == o.Path && slices.Equal(m.Hosts, o.Hosts) }
-
-func (m Sitemap) name() string { return cmp.Or(m.Hosts...) + m.Path }
-
 // source is the state of a Sitemap.
 type source struct {
-	Sitemap
+	route.Sitemap
 	dueAt   time.Time
 	reading *reading // nil between two
 	listed  int      // entries
@@ -51,7 +41,7 @@ type reading struct {
 }
 
 // Renew sets the sitemaps, and starts the fetches that are due. Call it every second.
-func (s *Store) Renew(sitemaps []Sitemap) {
+func (s *Store) Renew(sitemaps []route.Sitemap) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := s.opt.Now()
@@ -68,15 +58,15 @@ func (s *Store) Renew(sitemaps []Sitemap) {
 	s.fetchNext()
 }
 
-func (s *Store) setSources(sitemaps []Sitemap) {
-	if slices.EqualFunc(s.sources, sitemaps, (*source).equals) {
+func (s *Store) setSources(sitemaps []route.Sitemap) {
+	if slices.EqualFunc(s.sources, sitemaps, (*source).Equal) {
 		return
 	}
 	old := s.sources
 	s.sources = nil
 	for _, m := range sitemaps {
 		src := &source{Sitemap: m}
-		if i := slices.IndexFunc(old, func(o *source) bool { return o.equals(m) }); i >= 0 {
+		if i := slices.IndexFunc(old, func(o *source) bool { return o.Equal(m) }); i >= 0 {
 			src = old[i]
 			old = slices.Delete(old, i, i+1)
 		}
@@ -140,7 +130,7 @@ func (s *Store) endReading(src *source, now time.Time) {
 	if r.pages > 0 { // a reading that takes long is followed by an equal pause
 		src.dueAt = now.Add(max(readInterval-took, took))
 	}
-	p := Problem{Sitemap: src.name(), Text: r.Problem(r.urls, r.pages), Since: now}
+	p := Problem{Sitemap: src.Name(), Text: r.Problem(r.urls, r.pages), Since: now}
 	if p.Text == "" && r.isTooLarge {
 		p.Text, p.IsTooLarge = "the memory for copies is too small for all of them", true
 	}

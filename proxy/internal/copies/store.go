@@ -17,6 +17,7 @@ import (
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/classify"
 	"backhand/proxy/internal/memory"
+	"backhand/proxy/route"
 )
 
 // Options connects a Store to the proxy.
@@ -54,7 +55,7 @@ type Store struct {
 	farms   map[string]*farm
 	held    map[site]int // the number of copies
 	usable  map[site]int // of those, the ones that were not withheld at the last call of Stats
-	stats   Stats
+	stats   route.CopyStats
 
 	embedded map[urlHash]int32 // by how many entries; see updateEmbedded
 
@@ -67,14 +68,6 @@ type Store struct {
 	sweptAt, plannedAt time.Time
 	ctx                context.Context // of the fetches; see CancelFetches
 	cancel             context.CancelFunc
-}
-
-// Stats counts the copies, and their use since the agent started.
-type Stats struct {
-	Held              int // without those that are withheld
-	Bytes             int64
-	InOutage, InCrowd uint64
-	Fetches           uint64
 }
 
 // NewStore returns an empty Store.
@@ -342,7 +335,7 @@ func (s *Store) update(now time.Time) {
 }
 
 // Stats returns the current counts, after an update.
-func (s *Store) Stats() Stats {
+func (s *Store) Stats() route.CopyStats {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.update(s.opt.Now())
@@ -356,7 +349,7 @@ func (s *Store) Stats() Stats {
 	return s.stats
 }
 
-// CountSite returns the part of the last Stats.Held that is for a farm and a host name, with any
+// CountSite returns the part of the last route.CopyStats.Held that is for a farm and a host name, with any
 // port and with "www.".
 func (s *Store) CountSite(farm, name string) (total int) {
 	s.mu.Lock()

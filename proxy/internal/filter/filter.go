@@ -29,7 +29,7 @@ package filter
 import (
 	"backhand/gossip/text/human"
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/errorpage"
+	"backhand/proxy/errorpage"
 )
 
 // Filter is a compiled setting.

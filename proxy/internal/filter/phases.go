@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/errorpage"
+	"backhand/proxy/errorpage"
 	"backhand/proxy/internal/headers"
 )
 

@@ -61,7 +61,7 @@ type Request struct {
 	MaxBody       int64         // 0: the site's
 	ResponseHead  time.Duration // likewise
 	KeepCopies    time.Duration // not positive: no copies
-	Buffer        string        // a proxy.Buffering
+	Buffer        string        // a route.Buffering
 	Sticky        *bool         // nil: as the farm says
 	UpstreamHost  string        // the Host for members; "": the client's
 	UpstreamPath  []byte        // nil: not rewritten

@@ -20,7 +20,7 @@ import (
 
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/classify"
-	"backhand/proxy/internal/errorpage"
+	"backhand/proxy/errorpage"
 	"backhand/proxy/internal/headers"
 )
 

@@ -13,16 +13,6 @@ import (
 	"backhand/proxy/route"
 )
 
-// Bypass is converted to [backhand/proxy.Bypass], which documents the fields.
-type Bypass struct {
-	Route                  int
-	Settings               []string
-	By                     int
-	Elsewhere, Inheritable bool
-	Example, Destination   string
-	Unproven, OtherFarm    bool
-}
-
 const (
 	maxBypasses       = 10
 	maxSolverAttempts = 32 // for one rule, route, port and host
@@ -36,7 +26,7 @@ const (
 // For each rule and each route that could take its requests, a solver proposes a request that
 // matches both, and the router decides whether the rule applies. If a third route interferes, the
 // search continues without the requests of that route.
-func (t *Table) Bypasses() (all []Bypass) {
+func (t *Table) Bypasses() (all []route.Bypass) {
 	a := newAccessAudit(t)
 	var site []string
 	for _, p := range t.Routes.All() {
@@ -149,7 +139,7 @@ type accessAudit struct {
 	pathConditions map[*Route]*when.Condition
 	pathSamples    map[*Route]string // see pathSample
 	otherHosts     []string          // see Table.exampleOtherHosts
-	found          []Bypass          // for the current route
+	found          []route.Bypass    // for the current route
 
 	entrances   entranceIndex               // empty if no route rewrites and no farm has a fallback
 	samples     map[[2]*Route]*when.Request // see sampleRequest
@@ -184,7 +174,7 @@ type bypassQuery struct {
 	listener            Listener
 	host                string // a host name, a wildcard or "" for any host
 	condition           *when.Condition
-	otherHostOrPort     bool // see Bypass.Elsewhere
+	otherHostOrPort     bool // see route.Bypass.Elsewhere
 }
 
 // checkShadowing looks for requests of p that match o first, and so lose the settings that are not
@@ -284,7 +274,7 @@ func (a *accessAudit) listenersOf(routes ...*Route) []Listener {
 
 // runQuery records a bypass if it finds a request that satisfies the query.
 func (a *accessAudit) runQuery(pr bypassQuery) {
-	b := Bypass{Route: pr.protected.index, By: -1, Elsewhere: pr.otherHostOrPort, Inheritable: pr.kind.inheritable()}
+	b := route.Bypass{Route: pr.protected.index, By: -1, Elsewhere: pr.otherHostOrPort, Inheritable: pr.kind.inheritable()}
 	if pr.servedBy != nil {
 		b.By = pr.servedBy.index
 	}
@@ -300,16 +290,16 @@ func (a *accessAudit) runQuery(pr bypassQuery) {
 }
 
 // isKnown reports whether a bypass like b has been found, or enough others have.
-func (a *accessAudit) isKnown(b Bypass) bool {
-	return len(a.found) == maxBypasses || slices.ContainsFunc(a.found, func(o Bypass) bool {
+func (a *accessAudit) isKnown(b route.Bypass) bool {
+	return len(a.found) == maxBypasses || slices.ContainsFunc(a.found, func(o route.Bypass) bool {
 		return o.Inheritable == b.Inheritable && (!b.Inheritable ||
 			(o.By == b.By && o.Elsewhere == b.Elsewhere && slices.Contains(o.Settings, b.Settings[0])))
 	})
 }
 
 // record adds a bypass, or adds its settings to one with the same example.
-func (a *accessAudit) record(b Bypass) {
-	i := slices.IndexFunc(a.found, func(o Bypass) bool {
+func (a *accessAudit) record(b route.Bypass) {
+	i := slices.IndexFunc(a.found, func(o route.Bypass) bool {
 		return o.By == b.By && o.Elsewhere == b.Elsewhere && o.Inheritable == b.Inheritable && o.Example == b.Example
 	})
 	if i < 0 {

@@ -101,7 +101,7 @@ func TestEveryBypassIsReportedOrDeclared(t *testing.T) {
 					if !isSet || router.DeniesAccess(r) != (setting == "answer") || (!toFallback && !matches[i](q)) || replaced {
 						continue
 					}
-					if !slices.ContainsFunc(reported, func(b proxy.Bypass) bool {
+					if !slices.ContainsFunc(reported, func(b route.Bypass) bool {
 						// Instead of route i, the audit may report another route that matches the
 						// request, if that route's paths lie within those of route i.
 						standsIn := matches[b.Route](q) && router.WithinPaths(compiled[b.Route], r)

@@ -9,6 +9,7 @@ import (
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/urlpath"
 	"backhand/proxy/internal/when"
+	"backhand/proxy/route"
 )
 
 // This file finds requests that reach a protected destination under another URL. The two URLs of
@@ -175,7 +176,7 @@ func (a *accessAudit) keepsMatch(r, via *Route) bool {
 
 // runDestinationQuery records a bypass if it finds a request that satisfies the query.
 func (a *accessAudit) runDestinationQuery(q destinationQuery) {
-	b := Bypass{Route: q.protected.index, Settings: []string{q.guard.rule().Setting}, By: q.servedBy.index, Inheritable: true}
+	b := route.Bypass{Route: q.protected.index, Settings: []string{q.guard.rule().Setting}, By: q.servedBy.index, Inheritable: true}
 	if a.isKnown(b) {
 		return
 	}

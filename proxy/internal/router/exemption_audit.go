@@ -10,6 +10,7 @@ import (
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/urlpath"
 	"backhand/proxy/internal/when"
+	"backhand/proxy/route"
 )
 
 // A file pattern matches any segment of a path. That is safe in an access rule, but an exemption
@@ -34,7 +35,7 @@ func (t *Table) indexGuards() scopeIndex {
 
 // checkExemption looks for a request that loses an access rule only because one of its directories
 // matches the files of e.
-func (a *accessAudit) checkExemption(e *Route, guards scopeIndex) (_ Opening, found bool) {
+func (a *accessAudit) checkExemption(e *Route, guards scopeIndex) (_ route.Opening, found bool) {
 	var patterns []string
 	for _, f := range e.files {
 		patterns = append(patterns, readableRegexp(f))
@@ -59,10 +60,10 @@ func (a *accessAudit) checkExemption(e *Route, guards scopeIndex) (_ Opening, fo
 			return false, ls.first(func(r *Route) bool { return r != e && r != p && r.isTerminal })
 		})
 		if example != "" {
-			return Opening{Route: p.index, By: e.index, Example: example, FilesRegex: endsInFile + "$"}, true
+			return route.Opening{Route: p.index, By: e.index, Example: example, FilesRegex: endsInFile + "$"}, true
 		}
 	}
-	return Opening{}, false
+	return route.Opening{}, false
 }
 
 // readableRegexp translates a file pattern to a regular expression for the operator.

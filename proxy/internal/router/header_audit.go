@@ -59,7 +59,7 @@ func (r *Route) overwritesHeader(name string) bool {
 }
 
 // findOpenings examines the header rule f of route p.
-func (h *headerAudit) findOpenings(p *Route, f route.Field) (found []Opening) {
+func (h *headerAudit) findOpenings(p *Route, f route.Field) (found []route.Opening) {
 	t := h.table
 	if !h.preventsForgery(f) {
 		return nil
@@ -79,7 +79,7 @@ func (h *headerAudit) findOpenings(p *Route, f route.Field) (found []Opening) {
 			continue
 		}
 		if example := h.findExample(p, o, f.Name); example != "" {
-			found = append(found, Opening{Route: p.index, By: o.index, Example: example, Header: f})
+			found = append(found, route.Opening{Route: p.index, By: o.index, Example: example, Header: f})
 		}
 	}
 	return found

@@ -8,16 +8,8 @@ import (
 	"backhand/proxy/route"
 )
 
-// Opening is converted to [backhand/proxy.Opening], which documents the fields.
-type Opening struct {
-	Route, By  int
-	Example    string
-	Header     route.Field
-	FilesRegex string
-}
-
 // Openings implements [backhand/proxy.Site.Openings].
-func (t *Table) Openings(clientHeader string) (all []Opening) {
+func (t *Table) Openings(clientHeader string) (all []route.Opening) {
 	audit := sync.OnceValue(func() *accessAudit { return newAccessAudit(t) })
 	guards := sync.OnceValue(t.indexGuards)
 	h := headerAudit{t, audit, sync.OnceValue(t.IndexIdentities), clientHeader, map[string]bool{}}

@@ -7,7 +7,6 @@ import (
 
 	"backhand/candidacy"
 	"backhand/proxy/internal/copies"
-	"backhand/proxy/internal/errorpage"
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/filter/access"
 	"backhand/proxy/internal/filter/compress"
@@ -133,7 +132,7 @@ var ruleKinds = []ruleKind{
 		for key, page := range r.responses.ErrorPages {
 			byKey[key] = nil
 			if page != nil {
-				byKey[key] = (*errorpage.Opaque)(page).Page()
+				byKey[key] = page
 			}
 		}
 		return byKey, r.responses.ErrorPages != nil

@@ -22,6 +22,7 @@ import (
 	"backhand/proxy"
 	"backhand/proxy/internal/pool"
 	"backhand/proxy/internal/proxytest"
+	"backhand/proxy/route"
 )
 
 // The workload type describes a simulated cluster and its traffic. It runs with the real proxy and
@@ -207,11 +208,11 @@ func (w *workloadRun) startAgent(name, addr string, s *modelServer, isFront bool
 	if isFront {
 		a.chain = w.newChain()
 		// The model has no logins to save by waiting for a member, and least connections does not wait.
-		route := proxy.Route{Farm: "web", Chain: a.chain, Rules: proxy.Rules{Sticky: new(false)}}
+		r := route.Route{Farm: "web", Chain: a.chain, Rules: route.Rules{Sticky: new(false)}}
 		if w.tuned {
-			route.RetryOn = []int{500, 502, 503, 504}
+			r.RetryOn = []int{500, 502, 503, 504}
 		}
-		routes, err := proxy.NewRoutes([]proxy.Route{route})
+		routes, err := proxy.NewRoutes([]route.Route{r})
 		if err != nil {
 			w.t.Fatal(err)
 		}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"backhand/proxy"
+	"backhand/proxy/route"
 )
 
 // declareExceptions adds inherit = false to the routes that serve some requests of another route
@@ -81,7 +82,7 @@ func (c *converter) compileSite() (*proxy.Site, error) {
 // isAsInSource reports whether the source certainly has the bypass too. The local web server moves
 // to a single port and no longer checks passwords or certificates, so a request for another host or
 // port may reach a site that it used to protect.
-func isAsInSource(b proxy.Bypass, routes []*table) bool {
+func isAsInSource(b route.Bypass, routes []*table) bool {
 	if b.By < 0 || b.Destination != "" {
 		return false
 	}

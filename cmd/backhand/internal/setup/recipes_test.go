@@ -16,6 +16,7 @@ import (
 	"backhand/agent/config"
 	"backhand/candidacy"
 	"backhand/gossip/wire"
+	"backhand/proxy"
 )
 
 // parseOnHost parses a file on a host that has the addresses and every file that it names.
@@ -122,7 +123,7 @@ func testRecipe(t *testing.T, appended, included string) {
 	root := -1 // the recipe's own route for all requests
 	if aloneErr == nil {
 		root = slices.IndexFunc(alone.Route, func(r config.Route) bool {
-			return r.Path == "/" && len(r.Host)+len(r.Files)+len(r.Listen) == 0 && !r.ProxyRoute().IsConditional()
+			return r.Path == "/" && len(r.Host)+len(r.Files)+len(r.Listen) == 0 && !r.IsConditional()
 		})
 	}
 	if root >= 0 && (alone.Route[root].Farm != file.Farm || alone.Route[root].Split != nil) {
@@ -150,7 +151,7 @@ func testRecipe(t *testing.T, appended, included string) {
 	for _, host := range slices.Compact(slices.Sorted(slices.Values(hosts))) {
 		for _, path := range paths {
 			explain := func(cfg *config.Config, scheme string) (status int, summary string) {
-				e, err := agent.ExplainFile(cfg, agent.Question{
+				e, err := agent.ExplainFile(cfg, proxy.Question{
 					Method: "GET", Scheme: scheme, Host: strings.Replace(host, "*", "a", 1), Target: path,
 					Client: netip.MustParseAddr("198.18.0.1"),
 				})

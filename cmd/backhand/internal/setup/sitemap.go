@@ -16,6 +16,7 @@ import (
 	"backhand/gossip/node"
 	"backhand/gossip/text/human"
 	"backhand/proxy"
+	"backhand/proxy/route"
 )
 
 const (
@@ -41,7 +42,7 @@ func isPlainTarget(target string) bool {
 
 // sitemapReport says what the agent would make of a sitemap.
 type sitemapReport struct {
-	proxy.Sitemap
+	route.Sitemap
 	pages   int // that get copies
 	skipped []skippedURLs
 	problem string
@@ -86,7 +87,7 @@ func (w *wizard) findSitemap(site config.Site) (path string) {
 	}
 	var best sitemapReport
 	for _, path := range proxy.UsualSitemaps() {
-		r := sitemapReport{Sitemap: proxy.Sitemap{Hosts: hosts, Path: path}}
+		r := sitemapReport{Sitemap: route.Sitemap{Hosts: hosts, Path: path}}
 		r.problem = newSitemapReader(routes).ReadSitemap(r.Sitemap, len(w.parsed.Sitemaps), get, r.add)
 		if r.pages > 0 {
 			w.printSitemap(r)

@@ -186,7 +186,7 @@ func TestFailoverBehindCloudflare(t *testing.T) {
 	if err != nil || records == nil {
 		t.Fatalf("%v:\n%s\n%s", err, out, text)
 	}
-	got := fmt.Sprint(cfg.DNSFailover.Names, cfg.ACME.Names, cfg.ACME.DNS.Names, cfg.Proxy.Cloudflare, cfg.Proxy.TrustedProxies[0], cfg.Proxy.Idle)
+	got := fmt.Sprint(cfg.DNSFailover.Names, cfg.ACME.Names, cfg.ACME.DNS.Names, cfg.Proxy.Cloudflare, cfg.Proxy.Trusted[0], cfg.Proxy.KeepAlive)
 	if want := "[" + records[1] + "] [www.example.com example.org] [www.example.com] true 10.0.0.0/8 1h0m0s"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}

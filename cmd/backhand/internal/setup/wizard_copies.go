@@ -63,7 +63,7 @@ func (w *wizard) amendSitemaps() {
 			continue
 		}
 		lacksIt := func(r config.Route) bool {
-			return r.Sitemap == "" && r.ProxyRoute().Label() == route.ProxyRoute().Label()
+			return r.Sitemap == "" && r.Label() == route.Label()
 		}
 		if path := w.findSitemap(site); path != "" {
 			w.tryOnRoutes(func(t *configText) { t.set("", "sitemap", strconv.Quote(path), sitemapComment) }, lacksIt)
@@ -107,15 +107,15 @@ func (w *wizard) amendCopies() error {
 	labels := map[string]bool{}
 	for _, site := range w.parsed.Sites {
 		for _, i := range site.Routes {
-			labels[w.parsed.Route[i].ProxyRoute().Label()] = labels[w.parsed.Route[i].ProxyRoute().Label()] || w.isMeant(site)
+			labels[w.parsed.Route[i].Label()] = labels[w.parsed.Route[i].Label()] || w.isMeant(site)
 		}
 	}
-	isMeant := func(r config.Route) bool { return labels[r.ProxyRoute().Label()] }
+	isMeant := func(r config.Route) bool { return labels[r.Label()] }
 	lacksCopies := func(r config.Route) bool { return isMeant(r) && isWholeSite(r) && r.KeepCopies == 0 }
 	for _, r := range w.parsed.Route {
 		hasSetting := isWholeSite(r) && r.KeepCopies != 0
 		if isMeant(r) && hasSetting && w.siteFile == "" {
-			fmt.Fprintf(w.out, "The route %s keeps its keep_copies of %v.\n", r.ProxyRoute().Label(), max(r.KeepCopies, 0))
+			fmt.Fprintf(w.out, "The route %s keeps its keep_copies of %v.\n", r.Label(), max(r.KeepCopies, 0))
 		}
 	}
 	lacking := w.countRoutes(lacksCopies)
@@ -123,7 +123,7 @@ func (w *wizard) amendCopies() error {
 	var rest []string
 	for _, r := range w.parsed.Route {
 		if isMeant(r) && r.KeepCopies == 0 {
-			rest = append(rest, strings.TrimSuffix(r.ProxyRoute().Label()+" in "+r.Source, " in "))
+			rest = append(rest, strings.TrimSuffix(r.Label()+" in "+r.Source, " in "))
 		}
 	}
 	advice := fmt.Sprintf("add %s to these routes by hand: %s", strings.TrimSpace(copiesLine), strings.Join(rest, ", "))

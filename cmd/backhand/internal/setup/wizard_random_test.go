@@ -16,6 +16,7 @@ import (
 
 	"backhand/agent"
 	"backhand/agent/config"
+	"backhand/proxy"
 	"backhand/status"
 )
 
@@ -309,7 +310,7 @@ func (h *amendedHost) visit(t *testing.T, cfg *config.Config, scheme, host, path
 	if scheme == "https" && !hasCertificate {
 		return "no certificate"
 	}
-	e, err := agent.ExplainFile(cfg, agent.Question{Scheme: scheme, Host: host, Target: path, Client: netip.MustParseAddr("198.18.0.1")})
+	e, err := agent.ExplainFile(cfg, proxy.Question{Scheme: scheme, Host: host, Target: path, Client: netip.MustParseAddr("198.18.0.1")})
 	switch {
 	case err != nil:
 		t.Fatal(err)

@@ -12,6 +12,7 @@ import (
 
 	"backhand/agent"
 	"backhand/agent/config"
+	"backhand/proxy"
 	"backhand/status"
 )
 
@@ -47,7 +48,7 @@ func TestFrontRedirectsOnlyWithItsCertificate(t *testing.T) {
 		if err != nil || !strings.Contains(out, want) || (i < 3 && strings.Contains(out, "already has")) {
 			t.Fatalf("command %d: want %q: %v\n%s", i, want, err, out)
 		}
-		e, _ := agent.ExplainFile(cfg, agent.Question{Scheme: "http", Host: "shop.test", Target: "/"})
+		e, _ := agent.ExplainFile(cfg, proxy.Question{Scheme: "http", Host: "shop.test", Target: "/"})
 		if (e.Redirect != "") != (i >= 2) {
 			t.Errorf("after command %d, the redirect is %q", i, e.Redirect)
 		}

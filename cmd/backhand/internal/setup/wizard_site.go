@@ -213,7 +213,7 @@ func (w *wizard) inspectNewSite() error {
 func usesImplicitOrigin(cfg *config.Config) bool {
 	takesAll := func(r config.Route) bool {
 		isUnconditional := r.TakesAllPaths() && len(r.Host)+len(r.Listen) == 0
-		return isUnconditional && (r.Farm != "" || r.ProxyRoute().Responds())
+		return isUnconditional && (r.Farm != "" || r.Responds())
 	}
 	return len(cfg.Serve) == 1 && !cfg.Serve[0].Default && !slices.ContainsFunc(cfg.Route, takesAll)
 }

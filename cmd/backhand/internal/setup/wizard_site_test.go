@@ -14,6 +14,7 @@ import (
 
 	"backhand/agent"
 	"backhand/agent/config"
+	"backhand/proxy"
 )
 
 // startApplication returns the URL of a server that has only the given pages.
@@ -35,7 +36,7 @@ func siteOptions(origin string, names ...string) Options {
 func findOrigin(t *testing.T, cfg *config.Config, url string) string {
 	t.Helper()
 	host, path, _ := strings.Cut(url, "/")
-	q := agent.Question{Method: "GET", Host: host, Target: "/" + path, Client: netip.MustParseAddr("198.18.0.1")}
+	q := proxy.Question{Method: "GET", Host: host, Target: "/" + path, Client: netip.MustParseAddr("198.18.0.1")}
 	e, err := agent.ExplainFile(cfg, q)
 	if err != nil {
 		t.Fatal(err)

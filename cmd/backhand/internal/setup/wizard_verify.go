@@ -79,12 +79,12 @@ func (w *wizard) verifyRemoval(addr netip.Addr) error {
 			fmt.Fprintf(w.out, "%s (%s) stays in force, and has a network that includes %v.\n", key, w.original.locate(key), addr)
 		}
 	}
-	if slices.Contains(cfg.Proxy.TrustedProxies, only) {
+	if slices.Contains(cfg.Proxy.Trusted, only) {
 		fmt.Fprintf(w.out, "proxy.trusted_proxies (%s) still has %v.\n", w.original.locate("proxy.trusted_proxies"), addr)
 	}
 	for _, r := range cfg.Route {
 		if slices.Contains(r.Allow, only) {
-			fmt.Fprintf(w.out, "allow in the route %s still has %v.\n", r.ProxyRoute().Label(), addr)
+			fmt.Fprintf(w.out, "allow in the route %s still has %v.\n", r.Label(), addr)
 		}
 	}
 	return nil
@@ -112,7 +112,7 @@ func (w *wizard) verifyEdge(e edgeConfig) error {
 	if !e.Cloudflare {
 		return nil
 	}
-	if idle := cfg.Proxy.Site().KeepAlive; idle < cloudflareIdle {
+	if idle := new(cfg.Proxy.Site).KeepAlive; idle < cloudflareIdle {
 		fmt.Fprintf(w.out, "proxy.idle (%s) stays %v. Cloudflare can then get errors on the connections that it reuses; %v avoids that.\n",
 			w.original.locate("proxy.idle"), idle, cloudflareIdle)
 	}
@@ -126,11 +126,11 @@ func (w *wizard) verifyEdge(e edgeConfig) error {
 // all, and a proxy that does not set Cloudflare's lets its clients choose their addresses.
 func (w *wizard) verifyOtherProxies() error {
 	old := w.original.parsed.Proxy
-	i := slices.IndexFunc(old.TrustedProxies, func(p netip.Prefix) bool { return !isCloudflareAddr(p.Addr()) })
+	i := slices.IndexFunc(old.Trusted, func(p netip.Prefix) bool { return !isCloudflareAddr(p.Addr()) })
 	if i < 0 || strings.EqualFold(old.ClientHeader, cloudflareHeader) {
 		return nil
 	}
-	problem := fmt.Sprintf("also has %v, whose clients could then choose their addresses with %s", old.TrustedProxies[i], cloudflareHeader)
+	problem := fmt.Sprintf("also has %v, whose clients could then choose their addresses with %s", old.Trusted[i], cloudflareHeader)
 	if old.ClientHeader == "" { // probably a load balancer that passes Cloudflare's headers on
 		fmt.Fprintf(w.out, "warning: proxy.trusted_proxies %s: let only Cloudflare reach that proxy\n", problem)
 		return nil

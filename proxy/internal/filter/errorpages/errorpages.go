@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"backhand/proxy/internal/errorpage"
+	"backhand/proxy/errorpage"
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/headers"
 )

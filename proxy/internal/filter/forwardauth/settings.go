@@ -17,7 +17,7 @@ import (
 
 const defaultTimeout = 10 * time.Second
 
-// Settings is a proxy.ForwardAuth.
+// Settings is a route.ForwardAuth.
 type Settings struct {
 	Farm           filter.Farm
 	Host, Target   string

@@ -16,7 +16,7 @@ import (
 	"backhand/proxy/internal/headers"
 )
 
-// Field is a proxy.Field.
+// Field is a route.Field.
 type Field struct {
 	Name, Value string
 	Add         bool

@@ -14,7 +14,7 @@ type (
 	MaxBody int64
 	// ResponseHead is the timeout for the response headers.
 	ResponseHead time.Duration
-	// Buffer is a proxy.Buffering.
+	// Buffer is a route.Buffering.
 	Buffer string
 	// Sticky overrides the setting of the farm. IsOn is not nil.
 	Sticky struct{ IsOn *bool }

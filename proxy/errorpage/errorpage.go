@@ -112,12 +112,3 @@ func dropHeaders(res *h1.Response, matches func(lowerName string) bool) {
 		return matches(strings.ToLower(headers.UnsafeString(f.Name)))
 	})
 }
-
-// Opaque holds a Page, for a public type that must not expose its fields.
-type Opaque struct{ page Page }
-
-// Wrap returns an Opaque that holds p.
-func Wrap(p Page) Opaque { return Opaque{p} }
-
-// Page returns the page that o holds.
-func (o *Opaque) Page() *Page { return &o.page }
