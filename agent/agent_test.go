@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"backhand/agent/config"
+	"backhand/agent/control"
 	"backhand/agent/internal/listeners"
 	"backhand/gossip/node"
 	"backhand/proxy"
@@ -266,7 +267,7 @@ func TestShutdownFinishesInFlightRequests(t *testing.T) {
 	if err := f.waitForExit(); err != nil {
 		t.Error(err)
 	}
-	if _, err := os.Stat(filepath.Join(f.dir, ControlSocket)); err == nil {
+	if _, err := os.Stat(filepath.Join(f.dir, control.Socket)); err == nil {
 		if _, err := f.client().View(t.Context()); err == nil {
 			t.Error("the control socket still answers")
 		}
@@ -349,7 +350,7 @@ func TestControlSocket(t *testing.T) {
 	f := startAgent(t, "{head}\n[[serve]]\nfarm = \"web\"\norigin = \""+o.URL+"\"\n"+
 		"[[route]]\npath = \"/\"\nfarm = \"web\"\nchain = [\"byAge 6\", \"byLoad\"]\n", Options{})
 	c := f.client()
-	info, err := os.Stat(filepath.Join(f.dir, ControlSocket))
+	info, err := os.Stat(filepath.Join(f.dir, control.Socket))
 	if err != nil || info.Mode().Perm() != 0o660 {
 		t.Errorf("the socket has mode %v, %v; want 0660", info.Mode(), err)
 	}
@@ -378,7 +379,7 @@ func TestControlSocket(t *testing.T) {
 			return err
 		})
 	}
-	if err := forceCommand(t.Context(), NewClient(t.TempDir()), "drain"); err == nil || !strings.Contains(err.Error(), "no agent is listening on ") {
+	if err := forceCommand(t.Context(), control.NewClient(t.TempDir()), "drain"); err == nil || !strings.Contains(err.Error(), "no agent is listening on ") {
 		t.Errorf("without an agent: got %v, want \"no agent is listening\"", err)
 	}
 }

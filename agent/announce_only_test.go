@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"backhand/agent/control"
 )
 
 func TestAnnounceOnlySetting(t *testing.T) {
@@ -28,8 +30,8 @@ allow = ["127.0.0.1"]
 	}
 	f.run()
 	f.eventually(func() error {
-		s, err := f.handleCommand(t.Context(), Command{Do: "drain", Force: true})
-		if err == nil && !(s.Direct && s.Connections && s.Requests == 0) {
+		s, err := f.handleCommand(t.Context(), control.Command{Do: "drain", Force: true})
+		if err == nil && !(s.AnnounceOnly && s.Connections && s.Requests == 0) {
 			err = fmt.Errorf("want an announcing node with no connections, got %+v", s)
 		}
 		return err

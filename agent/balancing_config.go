@@ -19,7 +19,7 @@ func (b *balancingConfig) reduce(cfg *config.Config) *config.Config {
 	b.full, b.reduced = cfg, new(*cfg)
 	b.reduced.Route = nil
 	seen := map[string]bool{}
-	for r := range balancedRoutes(cfg) {
+	for r := range config.BalancedRoutes(cfg) {
 		if key := fmt.Sprintf("%q %q", r.Farm, r.Chain.Text()); !seen[key] {
 			seen[key] = true
 			b.reduced.Route = append(b.reduced.Route, config.Route{Route: route.Route{Farm: r.Farm, Chain: r.Chain}})

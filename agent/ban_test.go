@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"backhand/agent/control"
 	"backhand/agent/internal/bans"
 	"backhand/gossip/node"
 )
@@ -35,7 +36,7 @@ func TestBansSpareNodesAndHugeNetworks(t *testing.T) {
 		response, _ := io.ReadAll(io.LimitReader(c, 12))
 		return strings.TrimPrefix(string(response), "HTTP/1.1 ")
 	}
-	r, err := f.client().Ban(t.Context(), BanCommand{Address: "203.0.113.0/24", For: time.Hour})
+	r, err := f.client().Ban(t.Context(), control.BanCommand{Address: "203.0.113.0/24", For: time.Hour})
 	if err != nil || len(r.Hosts) != 1 || r.Hosts[0].Problem+r.Hosts[0].Exempt != "" {
 		t.Fatalf("report %+v, error %v", r, err)
 	}
@@ -58,7 +59,7 @@ func TestBansSpareNodesAndHugeNetworks(t *testing.T) {
 		t.Errorf("a node got status %s, want 404", got)
 	}
 	for address, want := range map[string]string{"203.0.0.0/16": "the node www1", "192.0.2.1": "a trusted proxy"} {
-		if _, err := f.client().Ban(t.Context(), BanCommand{Address: address, Forever: true}); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := f.client().Ban(t.Context(), control.BanCommand{Address: address, Forever: true}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: error %v, want %q", address, err, want)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/internal/component"
+	"backhand/agent/internal/report/diagnose"
 	"backhand/gossip/finding"
 	"backhand/gossip/pace"
 	"backhand/status"
@@ -42,7 +43,7 @@ func fileCertificateStatus(cfg *config.Config, reloadErr string, now time.Time) 
 			add(c)
 		}
 	}
-	for _, c := range clientCertificates(cfg) {
+	for _, c := range diagnose.ClientCertificates(cfg) {
 		add(c)
 	}
 	return all

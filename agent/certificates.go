@@ -18,6 +18,7 @@ import (
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/dns01"
 	"backhand/agent/internal/hostnet"
+	"backhand/agent/internal/report/diagnose"
 	"backhand/agent/internal/upgrade"
 	"backhand/gossip"
 	"backhand/gossip/doctor"
@@ -201,7 +202,7 @@ func (c *acmeComponent) AddStatus(info *status.Info, now time.Time) {
 			problems, failing = append(problems, orderFailureFinding(s, cfg, now)), failing+1
 		}
 	}
-	problems = append(problems, clientCertificateFindings(cfg, now)...)
+	problems = append(problems, diagnose.ExpiringClientCertificates(cfg, now)...)
 	if !c.agent.opt.Announce {
 		fileErr, _ := c.fileErr.Load().(string)
 		info.Certificates = append(info.Certificates, fileCertificateStatus(cfg, fileErr, now)...)

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"backhand/agent/config"
+	"backhand/agent/internal/report/diagnose"
 	"backhand/gossip/node"
 	"backhand/gossip/wire"
 )
@@ -34,7 +35,7 @@ func TestClearTextFinding(t *testing.T) {
 	} {
 		tc.node.Addr = netip.MustParseAddrPort(tc.addr)
 		got := ""
-		for _, f := range findClearText(&tc.gossip, []*node.Member{{Node: &tc.node}}, func() []net.Addr { return []net.Addr{lan} }) {
+		for _, f := range diagnose.ClearText(&tc.gossip, []*node.Member{{Node: &tc.node}}, func() []net.Addr { return []net.Addr{lan} }) {
 			got += f.Remedy
 		}
 		if !strings.HasPrefix(got, tc.remedy) || (got == "") != (tc.remedy == "") {

@@ -11,9 +11,8 @@ import (
 	"strings"
 	"testing"
 
-	"backhand/agent/internal/bans"
+	"backhand/agent/control"
 	"backhand/agent/internal/component"
-	"backhand/agent/internal/splits"
 )
 
 func TestHandleJSON(t *testing.T) {
@@ -39,7 +38,7 @@ func TestHandleJSON(t *testing.T) {
 		if w.Code != c.code || !strings.Contains(w.Body.String(), c.want) {
 			t.Errorf("%.20s: got %d %q, want %d %q", c.body, w.Code, w.Body, c.code, c.want)
 		}
-		if got := errors.Is(responseError(w.Result()), component.ErrUpgrading); got != (c.want == upgrading) {
+		if got := errors.Is(control.ResponseError(w.Result()), component.ErrUpgrading); got != (c.want == upgrading) {
 			t.Errorf("%.20s: the client sees an upgrade: %v", c.body, got)
 		}
 	}
@@ -49,10 +48,10 @@ func TestHandleJSON(t *testing.T) {
 // copies, but hide the fields from the documentation.
 func TestPublicTypesMatchInternalOnes(t *testing.T) {
 	for public, internal := range map[reflect.Type]reflect.Type{
-		reflect.TypeFor[BanCommand]():   reflect.TypeFor[bans.Command](),
-		reflect.TypeFor[BanReport]():    reflect.TypeFor[bans.Report](),
-		reflect.TypeFor[SplitCommand](): reflect.TypeFor[splits.Command](),
-		reflect.TypeFor[SplitReport]():  reflect.TypeFor[splits.Report](),
+		reflect.TypeFor[control.BanCommand]():   reflect.TypeFor[control.BanCommand](),
+		reflect.TypeFor[control.BanReport]():    reflect.TypeFor[control.BanReport](),
+		reflect.TypeFor[control.SplitCommand](): reflect.TypeFor[control.SplitCommand](),
+		reflect.TypeFor[control.SplitReport]():  reflect.TypeFor[control.SplitReport](),
 	} {
 		if got, want := describeType(internal), describeType(public); got != want {
 			t.Errorf("%v is\n%s\nbut %v is\n%s", internal, got, public, want)

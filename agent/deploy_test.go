@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"backhand/agent/control"
 	"backhand/agent/internal/deploy"
 	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
@@ -32,7 +33,7 @@ func TestDeployFailsRestartsAndRepairs(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
 	f := startSoleMember(t, func(http.ResponseWriter, *http.Request) {})
-	mustEnd := func(d Deployment, result error, want string) {
+	mustEnd := func(d control.Deployment, result error, want string) {
 		t.Helper()
 		d.Run = func(context.Context) error {
 			if err := f.Undrain(); err == nil {
@@ -54,9 +55,9 @@ func TestDeployFailsRestartsAndRepairs(t *testing.T) {
 		f.waitForSnapshot()
 		return f.View()
 	}
-	mustEnd(Deployment{Version: "two words"}, nil, "invalid version")
-	mustEnd(Deployment{}, nil, "only member of farm web")
-	mustEnd(Deployment{Force: true, Version: "v1"}, errors.New("exit status 3"), "exit status 3")
+	mustEnd(control.Deployment{Version: "two words"}, nil, "invalid version")
+	mustEnd(control.Deployment{}, nil, "only member of farm web")
+	mustEnd(control.Deployment{Force: true, Version: "v1"}, errors.New("exit status 3"), "exit status 3")
 	v := restart()
 	standsIn := slices.ContainsFunc(v.Findings, func(f finding.Finding) bool {
 		return f.Kind == finding.Deployment.Name && strings.Contains(f.Text, "in service only because no other member is")
@@ -64,7 +65,7 @@ func TestDeployFailsRestartsAndRepairs(t *testing.T) {
 	if r := v.Rows[0]; r.State != status.Up || r.Labels != nil || !standsIn {
 		t.Errorf("after a failure: %+v, %v", r, v.Findings)
 	}
-	mustEnd(Deployment{Version: "v2"}, nil, "<nil>")
+	mustEnd(control.Deployment{Version: "v2"}, nil, "<nil>")
 	if !slices.ContainsFunc(f.metrics.History().Events(time.Now()), func(e status.Event) bool { return e.State == "deploy" }) {
 		t.Error("the deployment left no event")
 	}
@@ -91,7 +92,7 @@ func TestDeployWaitsForRequestsAndKeepsAManualDrain(t *testing.T) {
 		t.Error(err)
 	}
 	var runs atomic.Int32
-	d := Deployment{DrainTimeout: 300 * time.Millisecond, Run: func(context.Context) error { runs.Add(1); return nil }}
+	d := control.Deployment{DrainTimeout: 300 * time.Millisecond, Run: func(context.Context) error { runs.Add(1); return nil }}
 	if err := f.client().Deploy(t.Context(), d); !strings.Contains(fmt.Sprint(err), "in flight") || runs.Load() != 0 {
 		t.Errorf("with a request in flight: %d runs, %v", runs.Load(), err)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/internal/configdrift"
+	"backhand/agent/internal/report/diagnose"
 	"backhand/candidacy/candidacytest"
 	"backhand/gossip/node"
 	"backhand/gossip/sampler"
@@ -48,7 +49,7 @@ func TestDiagnosticsFindExpiredCertificate(t *testing.T) {
 func TestVersionDriftAndStaleMetricsFindings(t *testing.T) {
 	s, now := candidacytest.Snapshot("self a\nb\nc\ngone age=1m"), candidacytest.Now()
 	said := func() string {
-		return strings.Join(findingTexts(append(configdrift.VersionFindings(s, now), staleMetricsFindings(s, now)...)), "\n")
+		return strings.Join(findingTexts(append(configdrift.VersionFindings(s, now), diagnose.StaleMetrics(s, now)...)), "\n")
 	}
 	for _, n := range s.Nodes[:3] {
 		n.Release = "v2"

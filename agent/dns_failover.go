@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"backhand/agent/config"
+	"backhand/agent/control"
 	"backhand/agent/internal/cluster"
 	"backhand/agent/internal/dns01"
 	"backhand/agent/internal/dnsfailover"
@@ -108,7 +109,7 @@ func (a *Agent) isListening(cfg *config.Config, port uint16) bool {
 }
 
 // addDNSProgress tells a waiting command how far DNS has followed the state of n.
-func (a *Agent) addDNSProgress(ctx context.Context, n *node.Node, s *Standing) (err error) {
+func (a *Agent) addDNSProgress(ctx context.Context, n *node.Node, s *control.NodeStatus) (err error) {
 	var p dnsfailover.Progress
 	if n.ID == a.state.ID() {
 		p = redact.Value(a.config.Load(), a.dnsFailover.Progress())
@@ -136,11 +137,11 @@ func (a *Agent) checkDNSFailover(ctx context.Context, hash uint64) ([]doctor.Res
 // CheckDNSFailover tests the zone and the credentials of [config.DNSFailover], and changes no
 // address record. If the agent runs cfg, the test runs there, with the service's user and sandbox.
 // The agent then also checks the published addresses of all names with an automatic certificate.
-func (c *Client) CheckDNSFailover(ctx context.Context, cfg *config.Config) (results []doctor.Result) {
+func CheckDNSFailover(ctx context.Context, c *control.Client, cfg *config.Config) (results []doctor.Result) {
 	if len(outside.PublishedNames(cfg)) == 0 {
 		return nil
 	}
-	if c.call(ctx, http.MethodPost, "/dns_failover/check", cfg.Hash, &results) == nil && results != nil {
+	if c.Call(ctx, http.MethodPost, "/dns_failover/check", cfg.Hash, &results) == nil && results != nil {
 		return results
 	}
 	return dnsfailover.Check(ctx, cfg, newDNSSolver(cfg.DNSFailover.DNS, hostnet.System))

@@ -24,7 +24,7 @@
 //	          member_*.go, notes.go, shared_address*.go
 //	requests  routes.go, farms.go, readiness.go
 //	status    status.go, findings.go, diagnostics.go
-//	commands  control_server.go and drain.go; the methods of [Client] are in *_client.go
+//	commands  control_server.go and drain.go; the methods of [control.Client] are in *_client.go
 //
 // # Pushed state
 //

@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"backhand/agent/control"
+	"backhand/agent/internal/cluster/drainguard"
 	"backhand/agent/internal/deploy/rollout"
 	"backhand/gossip/node"
 )
@@ -19,7 +21,7 @@ const maxRivalPause, rivalTimeout = 1500 * time.Millisecond, 5 * time.Second
 
 // approveDrain returns an error if c would take out the last of anything. Otherwise it returns the
 // farms that are left without a member, and other agents count this node as out until end is called.
-func (a *Agent) approveDrain(c Command) (last []string, end func(), err error) {
+func (a *Agent) approveDrain(c control.Command) (last []string, end func(), err error) {
 	for began := time.Now(); ; time.Sleep(rand.N(maxRivalPause)) {
 		if err := a.checkRebootTurn(c); err != nil { // spares the others an inquiry
 			return nil, nil, err
@@ -31,8 +33,8 @@ func (a *Agent) approveDrain(c Command) (last []string, end func(), err error) {
 			answers, end = a.deployer.Inquire(asksAll)
 		}
 		a.waitForSnapshot()
-		last = findLastMemberFarms(a.snapshot.Load(), a.state.ID())
-		err = cmp.Or(a.checkRebootTurn(c), checkDrain(c, last, answers))
+		last = drainguard.LastMemberFarms(a.snapshot.Load(), a.state.ID())
+		err = cmp.Or(a.checkRebootTurn(c), drainguard.Check(c, last, answers))
 		if err == nil && isGuarded {
 			err = a.checkLastFront()
 		}
@@ -49,7 +51,7 @@ func (a *Agent) approveDrain(c Command) (last []string, end func(), err error) {
 	}
 }
 
-func (a *Agent) checkRebootTurn(c Command) error {
+func (a *Agent) checkRebootTurn(c control.Command) error {
 	if !c.ForReboot {
 		return nil
 	}

@@ -79,7 +79,7 @@ func farmLayout(cfg *config.Config) (l farm.Layout) {
 		}
 		l.Farms = append(l.Farms, e)
 	}
-	for _, name := range configuredFarms(cfg)[len(cfg.Farm):] {
+	for _, name := range config.ConfiguredFarms(cfg)[len(cfg.Farm):] {
 		l.Farms = append(l.Farms, farm.FarmEntry{Name: name})
 	}
 	return l

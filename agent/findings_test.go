@@ -14,6 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"backhand/agent/config"
+	"backhand/agent/internal/report/diagnose"
 	"backhand/candidacy"
 	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
@@ -92,7 +93,7 @@ func TestFindingsAboutTheCluster(t *testing.T) {
 			s := node.NewSnapshot(c.parts)
 			cfg := &config.Config{Route: []config.Route{{Route: route.Route{Path: "/", Farm: "web"}}, {Route: route.Route{Path: "/x", Farm: "web"}}}}
 			noProblem := func(string) *status.PageProblem { return nil }
-			if d := cmp.Diff(c.want, append(findingTexts(unavailableFarmFindings(cfg, s, noProblem, now)), findingTexts(duplicateNameFindings(s, now))...)); d != "" {
+			if d := cmp.Diff(c.want, append(findingTexts(diagnose.UnavailableFarms(cfg, s, noProblem, now)), findingTexts(diagnose.DuplicateNames(s, now))...)); d != "" {
 				t.Errorf("(-want +got):\n%s", d)
 			}
 		})
@@ -100,7 +101,7 @@ func TestFindingsAboutTheCluster(t *testing.T) {
 }
 
 func TestFindingsAreLoggedWhenTheyBeginAndEnd(t *testing.T) {
-	told := findingLog{}
+	told := diagnose.Log{}
 	for _, c := range []struct {
 		all  []finding.Finding
 		want string
@@ -112,7 +113,7 @@ func TestFindingsAreLoggedWhenTheyBeginAndEnd(t *testing.T) {
 		{nil, ""},
 	} {
 		var out strings.Builder
-		told.logChanges(slog.New(slog.NewTextHandler(&out, nil)), c.all)
+		told.Record(slog.New(slog.NewTextHandler(&out, nil)), c.all)
 		if !strings.Contains(out.String(), c.want) || (c.want == "" && out.Len() > 0) {
 			t.Errorf("for %v the log has %q, want %q", c.all, &out, c.want)
 		}
@@ -125,7 +126,7 @@ func TestDeploymentFindingsBecomeEventsOnce(t *testing.T) {
 		finding.Rate.Name, finding.Users.Name, finding.Buffer.Name, finding.Redirect.Name, finding.Stalled.Name,
 		finding.Service.Name, finding.Room.Name, finding.Hold.Name, finding.Retry404.Name, finding.Handshake.Name,
 		finding.Overload.Name, finding.Proxy.Name, finding.Sitemap.Name, finding.RoutesDiffer.Name,
-	}, findingLog{}
+	}, diagnose.Log{}
 	var all []finding.Finding
 	for _, kind := range kinds {
 		all = append(all, finding.Finding{Kind: kind, Text: "problem"})
@@ -134,10 +135,10 @@ func TestDeploymentFindingsBecomeEventsOnce(t *testing.T) {
 		findings []finding.Finding
 		want     int
 	}{{all, eventKinds}, {all, 0}, {nil, 0}, {all, eventKinds}} {
-		if got := logged.newEvents(step.findings); len(got) != step.want {
+		if got := logged.NewEvents(step.findings); len(got) != step.want {
 			t.Errorf("step %d: got the events %+v, want %d", i, got, step.want)
 		}
-		logged.logChanges(slog.New(slog.DiscardHandler), step.findings)
+		logged.Record(slog.New(slog.DiscardHandler), step.findings)
 	}
 }
 
@@ -157,14 +158,14 @@ func TestLoadFindingsNameTheMembers(t *testing.T) {
 	parts.Taken = parts.Taken.Add(time.Minute)
 	add("recent", 0.5, 0)
 	snap := node.NewSnapshot(parts)
-	found := demotionFindings(snap)
+	found := diagnose.Demotions(snap)
 	if len(found) != 1 || !strings.HasPrefix(found[0].Text, "demoted broken for") {
 		t.Errorf("got %+v", found)
 	}
 	for _, m := range snap.Farms[0].Members {
 		m.Live.SetContact(node.ContactFailed)
 	}
-	if found := demotionFindings(snap); found != nil {
+	if found := diagnose.Demotions(snap); found != nil {
 		t.Errorf("got %+v for an unreachable member", found)
 	}
 }
@@ -205,7 +206,7 @@ func TestStatisticsThatDifferInCaseAreAFinding(t *testing.T) {
 			farm.Members = append(farm.Members, &node.Member{Physical: &node.Physical{Stats: []node.Stat{{Name: name, At: now}}}})
 		}
 		s := &node.Snapshot{Farms: []*node.Farm{farm}}
-		if got, later := statisticCaseFindings(cfg, s, now), statisticCaseFindings(cfg, s, now.Add(time.Hour)); len(got) != want || later != nil {
+		if got, later := diagnose.MisspelledStatistics(cfg, s, now), diagnose.MisspelledStatistics(cfg, s, now.Add(time.Hour)); len(got) != want || later != nil {
 			t.Errorf("%s: %v, and an hour later %v", pushed, got, later)
 		}
 	}

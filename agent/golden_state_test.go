@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"backhand/agent/agenttest"
+	"backhand/agent/control"
 	"backhand/agent/internal/deploy"
 	"backhand/agent/internal/deploy/rollout"
 	"backhand/gossip/gossiptest/lab"
@@ -57,25 +58,25 @@ func checkStateDir(t *testing.T, release string) {
 	wantRoundTrip[stateChange](r, r.files[stateChangeFile].Text)
 
 	// Changes make the agent encode the files again.
-	_, err := f.client().Command(t.Context(), Command{Do: "undrain"})
+	_, err := f.client().Command(t.Context(), control.Command{Do: "undrain"})
 	r.must(err)
-	_, err = f.client().Command(t.Context(), Command{Do: "drain", Reason: "new disk", User: "root", Force: true})
+	_, err = f.client().Command(t.Context(), control.Command{Do: "drain", Reason: "new disk", User: "root", Force: true})
 	r.must(err)
-	_, err = f.client().Ban(t.Context(), BanCommand{Address: "198.51.100.2", For: time.Hour})
+	_, err = f.client().Ban(t.Context(), control.BanCommand{Address: "198.51.100.2", For: time.Hour})
 	r.must(err)
-	_, err = f.client().Split(t.Context(), SplitCommand{Route: "shop", Shares: "blue=30 web=70", User: "root", Force: true})
+	_, err = f.client().Split(t.Context(), control.SplitCommand{Route: "shop", Shares: "blue=30 web=70", User: "root", Force: true})
 	r.must(err)
 	r.must(os.Rename(r.stateDir, r.dir+"/removed"))
 	f.reloadMu.Lock()
 	f.components.Repair()
 	f.reloadMu.Unlock()
-	f.eventually(func() error { return r.checkMode(ControlSocket) })
+	f.eventually(func() error { return r.checkMode(control.Socket) })
 	f.stopAndWait()
 
 	for name, file := range r.files {
 		text, _ := os.ReadFile(filepath.Join(r.stateDir, name)) // checkMode reports a missing file
 		switch name {
-		case ControlSocket, "deployment_process": // the latter belongs to the deploy command
+		case control.Socket, "deployment_process": // the latter belongs to the deploy command
 			continue
 		case "agent_check": // a marker that is no longer read
 			continue
@@ -122,7 +123,7 @@ func (r *recording) wantCertificate() {
 
 func (r *recording) wantOverride(shares string) {
 	r.t.Helper()
-	view, err := NewClient(r.stateDir).View(r.t.Context())
+	view, err := control.NewClient(r.stateDir).View(r.t.Context())
 	r.must(err)
 	i := slices.IndexFunc(view.Routes, func(v status.RouteView) bool { return v.Name == "shop" })
 	if got := route.Split(view.Routes[i].Split.Shares).String(); got != shares {

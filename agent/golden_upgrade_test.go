@@ -22,6 +22,7 @@ import (
 
 	"backhand/agent/agenttest"
 	"backhand/agent/config"
+	"backhand/agent/control"
 	"backhand/agent/internal/component/componenttest"
 	"backhand/candidacy"
 	"backhand/gossip/gossiptest/lab"
@@ -142,7 +143,7 @@ func (r *recording) rollBack(offer, serves string) io.Reader {
 	err := os.WriteFile(r.dir+"/backhand", []byte("#!/bin/sh\ncat \"$0.in\" >&3\nexec cat <&3 >\"$0.out\"\n"), 0o700)
 	syscall.ForkLock.RUnlock()
 	r.must(err)
-	go NewClient(r.stateDir).Upgrade(r.t.Context()) // waits for the script, which ends with the agent
+	go control.NewClient(r.stateDir).Upgrade(r.t.Context()) // waits for the script, which ends with the agent
 	var sent []byte
 	lab.Eventually(r.t, 30*time.Second, func() error {
 		sent, err = os.ReadFile(r.dir + "/backhand.out")
@@ -190,7 +191,7 @@ func (r *recording) sendMessage(conn *os.File, text string) {
 func (r *recording) openDescriptor(name string) (io.Closer, error) {
 	switch words := strings.Fields(name); {
 	case name == "control":
-		return net.Listen("unix", r.stateDir+"/"+ControlSocket)
+		return net.Listen("unix", r.stateDir+"/"+control.Socket)
 	case name == "lock 0":
 		return os.Open(r.stateDir)
 	case name == "lock 1":

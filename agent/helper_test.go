@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"backhand/agent/config"
+	"backhand/agent/control"
 	"backhand/agent/internal/component/componenttest"
 	"backhand/candidacy"
 	"backhand/gossip/finding"
@@ -135,7 +136,7 @@ func (f *fixture) startAgain() *fixture {
 	return again
 }
 
-func (f *fixture) client() *Client { return NewClient(f.dir) }
+func (f *fixture) client() *control.Client { return control.NewClient(f.dir) }
 
 // findingsExceptPauses returns the agent's findings. A busy machine can pause any test.
 func (f *fixture) findingsExceptPauses() []finding.Finding {
@@ -214,14 +215,14 @@ type idleSampler struct{}
 func (idleSampler) Sample(time.Time) (node.Stats, error) { return node.Stats{CPUs: 2, CPUIdle: 1}, nil }
 
 // reloadBy runs the command reload, and drops its warnings.
-func reloadBy(ctx context.Context, c *Client, anyway bool) error {
+func reloadBy(ctx context.Context, c *control.Client, anyway bool) error {
 	_, err := c.Reload(ctx, anyway, false)
 	return err
 }
 
 // forceCommand drains or undrains the client's own host.
-func forceCommand(ctx context.Context, c *Client, do string) error {
-	_, err := c.Command(ctx, Command{Do: do, Force: true})
+func forceCommand(ctx context.Context, c *control.Client, do string) error {
+	_, err := c.Command(ctx, control.Command{Do: do, Force: true})
 	return err
 }
 

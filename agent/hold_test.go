@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"backhand/agent/control"
 	"backhand/gossip/gossiptest/lab"
 )
 
@@ -46,13 +47,13 @@ func TestDrainDoesNotWaitForHeldRequests(t *testing.T) {
 	h2.Protocols.SetUnencryptedHTTP2(true)
 	defer h2.CloseIdleConnections()
 	for _, client := range []*http.Client{{Transport: &http.Transport{DisableKeepAlives: true}}, {Transport: h2}} {
-		if _, err := f.client().Command(t.Context(), Command{Do: "drain", Force: true}); err != nil {
+		if _, err := f.client().Command(t.Context(), control.Command{Do: "drain", Force: true}); err != nil {
 			t.Fatal(err)
 		}
 		f.waitForSnapshot()
 		result := startHeldPOST(t, f, client)
 		lab.Eventually(t, time.Minute, func() error {
-			if s, err := f.client().Command(t.Context(), Command{}); err != nil || s.Requests > 0 {
+			if s, err := f.client().Command(t.Context(), control.Command{}); err != nil || s.Requests > 0 {
 				return fmt.Errorf("the drain waits for %d requests: %v", s.Requests, err)
 			}
 			return nil

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"backhand/agent/control"
 	"backhand/agent/internal/deploy"
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
@@ -12,7 +13,7 @@ import (
 
 // measureWork sets the fields of s that tell whether the web servers of n are idle. Both deploy and
 // drain --wait wait until Requests and Arrivals are 0.
-func (a *Agent) measureWork(n *node.Node, s *Standing) {
+func (a *Agent) measureWork(n *node.Node, s *control.NodeStatus) {
 	for _, svc := range n.Services {
 		s.Requests, s.Arrivals = s.Requests+svc.InFlight, s.Arrivals+svc.Arrivals
 	}
@@ -53,7 +54,7 @@ type drainWait struct {
 const drainPollTTL = 2 * time.Second
 
 // recordDrainPoll records that a command has asked for the status s.
-func (a *Agent) recordDrainPoll(s *Standing, now time.Time) {
+func (a *Agent) recordDrainPoll(s *control.NodeStatus, now time.Time) {
 	if s.State != node.Draining.String() || (s.Requests == 0 && s.Arrivals == 0) || s.MovesAddress || s.Rebooting {
 		return
 	}

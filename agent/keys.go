@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"backhand/agent/config"
+	"backhand/agent/control"
 	"backhand/agent/internal/component"
 	"backhand/gossip/finding"
 	"backhand/gossip/pace"
@@ -141,7 +142,7 @@ func (k *keyManager) checkConfigKeys(cfg *config.Config) error {
 	if err != nil || cfg.Cluster != k.agent.config.Load().Cluster {
 		return nil // reported elsewhere
 	}
-	return k.checkKeysCompatible(keyringStatus(ring))
+	return k.checkKeysCompatible(control.KeyringStatus(ring))
 }
 
 func (k *keyManager) checkKeysCompatible(keys *status.Keys) error {
@@ -181,14 +182,7 @@ func acceptsUnauthenticated(cfg *config.Config, ring *wire.Keyring) bool {
 }
 
 // statusKeys describes the keys for the status page, or returns nil if there are none.
-func (k *keyManager) statusKeys() *status.Keys { return keyringStatus(k.ring.Load()) }
-
-func keyringStatus(ring *wire.Keyring) *status.Keys {
-	if ring == nil {
-		return nil
-	}
-	return &status.Keys{Mode: ring.Mode().String(), Sealing: ring.Sealing(), Held: ring.Held()}
-}
+func (k *keyManager) statusKeys() *status.Keys { return control.KeyringStatus(k.ring.Load()) }
 
 // keyFileWatcher decides when to reread the key file.
 type keyFileWatcher struct {

@@ -10,6 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"backhand/agent/config"
+	"backhand/agent/internal/cluster/focus"
 	"backhand/candidacy"
 	"backhand/gossip/node"
 	"backhand/proxy"
@@ -91,7 +92,7 @@ func TestChainsArePrecomputedForFallbackFarms(t *testing.T) {
 			Nodes: []*node.Node{nodeWithBeatAge(1, now, row.web, "web"), nodeWithBeatAge(2, now, 0, "spare", "other")},
 		})
 		chain := parseChain(t, "auto")
-		precomputeChain(s, chain, "web", now)
+		focus.PrecomputeChain(s, chain, "web", now)
 		var got []string
 		for _, f := range s.Farms {
 			if len(f.Prepared) > 0 {
@@ -144,7 +145,7 @@ func TestFocusCoversAllSelectableFarms(t *testing.T) {
 		{"a farm of nodes whose chain may look at all of them", config.Config{Athena: athena, Farm: []config.Farm{{Name: "last", Chain: all}}}, nil},
 		{"farms that cannot be queried", config.Config{Farm: []config.Farm{{Name: "last", Chain: all}}}, []string{}},
 	} {
-		f := gossipFocus(&row.cfg, s, node.ID{9})
+		f := focus.Select(&row.cfg, s, node.ID{9})
 		if f.All != (row.want == nil) {
 			t.Errorf("%s: all nodes are in focus: %v", row.what, f.All)
 			continue

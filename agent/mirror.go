@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"backhand/agent/config"
+	"backhand/agent/control"
 	"backhand/agent/internal/mirror"
 	"backhand/gossip/node"
 )
@@ -19,28 +20,8 @@ const manualMirrorTimeout = 25 * time.Second
 // maxManualMirrors limits the number of URLs in a MirrorNow call.
 const maxManualMirrors = 16
 
-// Mirrored is the result of a full sync to one mirror target.
-type Mirrored struct {
-	To          string   `json:"to"`
-	Farms       int      `json:"farms"`     // number sent
-	Physicals   int      `json:"physicals"` // number sent
-	Listed      int      `json:"listed"`    // how many of both the target has configured
-	Differences []string `json:"differences"`
-	Error       string   `json:"error,omitempty"` // set if the sync failed or may be incomplete
-}
-
-// MirrorNow makes the agent send its full pushed state to the given Athena API URLs or, without
-// any, to its [[mirror]] targets.
-func (c *Client) MirrorNow(ctx context.Context, urls ...string) (done []Mirrored, err error) {
-	return done, c.call(ctx, http.MethodPost, "/mirror", mirrorRequest{urls}, &done)
-}
-
-type mirrorRequest struct {
-	To []string `json:"to"`
-}
-
-// mirrorNow handles [Client.MirrorNow].
-func (a *Agent) mirrorNow(ctx context.Context, req mirrorRequest) ([]Mirrored, error) {
+// mirrorNow handles [control.Client.MirrorNow].
+func (a *Agent) mirrorNow(ctx context.Context, req control.MirrorRequest) ([]control.Mirrored, error) {
 	targets, err := mirrorTargets(a.config.Load().Mirror, req.To)
 	if err != nil {
 		return nil, statusError{err, http.StatusBadRequest}
@@ -48,7 +29,7 @@ func (a *Agent) mirrorNow(ctx context.Context, req mirrorRequest) ([]Mirrored, e
 	ctx, cancel := context.WithTimeout(ctx, manualMirrorTimeout)
 	defer cancel()
 	updates, _ := a.farmStore.Said(0)
-	done := make([]Mirrored, len(targets))
+	done := make([]control.Mirrored, len(targets))
 	var wg sync.WaitGroup
 	for i, conf := range targets {
 		wg.Go(func() { done[i] = syncMirror(ctx, conf, a.mirrors, updates) })
@@ -85,8 +66,8 @@ func mirrorTargets(configured []config.Mirror, urls []string) (all []config.Mirr
 	return all, nil
 }
 
-func syncMirror(ctx context.Context, conf config.Mirror, set *mirror.Set, updates []node.Said) Mirrored {
-	m := Mirrored{To: conf.To.String(), Differences: []string{}}
+func syncMirror(ctx context.Context, conf config.Mirror, set *mirror.Set, updates []node.Said) control.Mirrored {
+	m := control.Mirrored{To: conf.To.String(), Differences: []string{}}
 	for i := range updates {
 		if updates[i].Farm {
 			m.Farms++

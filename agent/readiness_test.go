@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"backhand/agent/control"
 	"backhand/gossip/finding"
 )
 
@@ -137,7 +138,7 @@ func TestDrainCountsProxiedRequestsButNoTunnels(t *testing.T) {
 		<-arrived
 	}
 	f.eventually(func() error {
-		if s, err := f.client().Command(t.Context(), Command{}); err != nil || s.Requests != 1 {
+		if s, err := f.client().Command(t.Context(), control.Command{}); err != nil || s.Requests != 1 {
 			return fmt.Errorf("%+v, %v; want one request", s, err)
 		}
 		return nil

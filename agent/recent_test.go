@@ -12,10 +12,12 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+
+	"backhand/agent/control"
 )
 
 // wantErrors queries the recent errors and checks the summary of the report.
-func (h *simHost) wantErrors(q ErrorQuery, want string) ErrorReport {
+func (h *simHost) wantErrors(q control.FailureQuery, want string) control.FailureReport {
 	c := h.cluster
 	c.t.Helper()
 	synctest.Wait() // a request is recorded after its response
@@ -54,14 +56,14 @@ func TestErrorsAndTopAcrossAgents(t *testing.T) {
 		lb.get("/app/private-path?token=SECRET")
 		lb.get("/nowhere;id=SECRET")
 
-		failure := www.wantErrors(ErrorQuery{Status: 500, Member: "www"}, "lb /app/private-path 500, lb:, www:")
-		missing := www.wantErrors(ErrorQuery{Status: 404}, "lb /nowhere 404, lb:, www:")
-		r, err := www.client().Errors(c.ctx, ErrorQuery{ID: failure.Failures[0].ID})
+		failure := www.wantErrors(control.FailureQuery{Status: 500, Member: "www"}, "lb /app/private-path 500, lb:, www:")
+		missing := www.wantErrors(control.FailureQuery{Status: 404}, "lb /nowhere 404, lb:, www:")
+		r, err := www.client().Errors(c.ctx, control.FailureQuery{ID: failure.Failures[0].ID})
 		if len(r.Failures) != 1 || len(r.Failures[0].Hops) != 1 || r.Failures[0].Hops[0].Node != "www" {
 			c.t.Errorf("error %v, report %+v", err, r)
 		}
-		top, err := www.client().Top(c.ctx, TopQuery{})
-		counts := map[string]TopRow{}
+		top, err := www.client().Top(c.ctx, control.TopQuery{})
+		counts := map[string]control.TopRow{}
 		for _, row := range top.Busiest {
 			counts[row.Name[strings.IndexByte(row.Name, '/'):]] = row
 		}
@@ -87,13 +89,13 @@ func TestErrorsAndTopAcrossAgents(t *testing.T) {
 		// The recorded errors survive a reload, unless the new configuration turns the recording
 		// off.
 		lb.reload(route)
-		lb.wantErrors(ErrorQuery{Status: 404}, "lb /nowhere 404, lb:, www:")
+		lb.wantErrors(control.FailureQuery{Status: 404}, "lb /nowhere 404, lb:, www:")
 		lb.edits = []string{"[status]", "[status]\nrecent_requests = false"}
 		lb.reload(route)
-		www.wantErrors(ErrorQuery{Status: 500}, "www /app/private-path 500, lb:turned, www:")
+		www.wantErrors(control.FailureQuery{Status: 500}, "www /app/private-path 500, lb:turned, www:")
 		lb.edits = nil
 		lb.reload(route)
-		lb.wantErrors(ErrorQuery{Status: 404}, "lb:, www:")
+		lb.wantErrors(control.FailureQuery{Status: 404}, "lb:, www:")
 	})
 }
 
@@ -104,6 +106,6 @@ func TestErrorsWithoutKeysShowsOnlyThisHost(t *testing.T) {
 		for _, h := range all {
 			h.get("/missing")
 		}
-		all[0].wantErrors(ErrorQuery{}, "lb1 /missing 404, lb1:, lb2:keys")
+		all[0].wantErrors(control.FailureQuery{}, "lb1 /missing 404, lb1:, lb2:keys")
 	})
 }

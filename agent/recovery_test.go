@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"backhand/agent/config"
+	"backhand/agent/control"
 	"backhand/agent/internal/listeners"
 	"backhand/agent/internal/statedir"
 	"backhand/candidacy"
@@ -37,7 +38,7 @@ func TestRemovedSocketsAreRecreated(t *testing.T) {
 	o := startOrigin(t, "o1")
 	path := filepath.Join(t.TempDir(), "http.sock")
 	f := startAgent(t, serveConfig(o, "[[listen]]\naddress = \"unix:"+path+"\"\n"), Options{})
-	control := filepath.Join(f.dir, ControlSocket)
+	control := filepath.Join(f.dir, control.Socket)
 	for _, again := range []struct {
 		name string
 		wait func()
@@ -236,7 +237,7 @@ farm = "secure"
 		cfg := f.config.Load()
 		for what, is := range map[string]bool{
 			"beats": !cfg.Gossip.Alone(), "hops": f.keys.acceptsHop(netip.MustParseAddr("127.0.0.1")),
-			"shared addresses": f.client().call(t.Context(), http.MethodPost, "/addresses", struct{}{}, nil) == nil,
+			"shared addresses": f.client().Call(t.Context(), http.MethodPost, "/addresses", struct{}{}, nil) == nil,
 			"cookie":           strings.Contains(string(body), signed), "engine": refused == nil, "mirror": told.Load(),
 			"TLS": code == http.StatusOK, "roots": !x509.NewCertPool().Equal(cfg.Serve[1].Reach.Identity.Roots),
 			"according to the findings": len(missingResourceFindings(cfg, time.Now())) == 0,
@@ -304,7 +305,7 @@ func TestRemovedStateDirIsRecreated(t *testing.T) {
 }
 
 func TestReloadWithoutASocketNamesTheSignal(t *testing.T) {
-	if err := reloadBy(t.Context(), NewClient(t.TempDir()), false); !strings.Contains(fmt.Sprint(err), "SIGHUP") {
+	if err := reloadBy(t.Context(), control.NewClient(t.TempDir()), false); !strings.Contains(fmt.Sprint(err), "SIGHUP") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"backhand/agent/config"
+	"backhand/agent/filecheck"
 	"backhand/agent/internal/cluster"
 	"backhand/agent/internal/health"
 	"backhand/agent/internal/probes"
@@ -33,7 +34,7 @@ func (a *Agent) cutOffWarnings(ctx context.Context, cfg *config.Config) []string
 		warnings = append(warnings, fmt.Sprintf("this host would leave the farm %s, whose last available member it is: "+
 			"restore its [[serve]], or first start another member or remove the load balancers' routes", farm))
 	}
-	warnings = append(warnings, describeHiddenRoutes(old, cfg)...)
+	warnings = append(warnings, filecheck.DescribeHiddenRoutes(old, cfg)...)
 	if route, setting := cfg.FindLockout(old); route != "" {
 		warnings = append(warnings, fmt.Sprintf("visitors would get 403 from the route %s, because its %s admits a "+
 			"trusted proxy, but judges the addresses of its visitors: remove it, and let the firewall admit "+
@@ -122,7 +123,7 @@ func usedFarms(cfg *config.Config) map[uint32]bool {
 			farms[node.FarmHash(name)] = name != ""
 		}
 	}
-	for r := range balancedRoutes(cfg) {
+	for r := range config.BalancedRoutes(cfg) {
 		add(r.Farm)
 	}
 	for _, s := range cfg.Serve {

@@ -5,11 +5,11 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"net/url"
 	"strings"
 	"sync"
 	"time"
 
+	"backhand/agent/control"
 	"backhand/agent/internal/redact"
 	"backhand/gossip/pace"
 	"backhand/proxy"
@@ -23,13 +23,6 @@ const (
 	traceWait = time.Second
 )
 
-// Trace returns how the agent handled a recent request, given its unique User-Agent header, which
-// must begin with "backhand-doctor/". The result is zero if the agent has not seen the request.
-func (c *Client) Trace(ctx context.Context, userAgent string) (t Trial, err error) {
-	err = c.call(ctx, http.MethodGet, "/trace?agent="+url.QueryEscape(userAgent), nil, &t)
-	return t, err
-}
-
 // requestTraces remembers the outcomes of the last requests of 'backhand doctor URL'. They are
 // read through the control socket, so responses to clients reveal nothing about members.
 type requestTraces struct {
@@ -40,7 +33,7 @@ type requestTraces struct {
 
 type requestTrace struct {
 	userAgent string
-	trial     Trial
+	trial     control.CheckResult
 }
 
 // record stores o if it is a traced request.
@@ -55,7 +48,7 @@ func (r *requestTraces) record(o *proxy.Outcome) {
 }
 
 // find returns the trace for a User-Agent header, or zero.
-func (r *requestTraces) find(userAgent string) Trial {
+func (r *requestTraces) find(userAgent string) control.CheckResult {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, trace := range r.ring {
@@ -63,7 +56,7 @@ func (r *requestTraces) find(userAgent string) Trial {
 			return trace.trial
 		}
 	}
-	return Trial{}
+	return control.CheckResult{}
 }
 
 func (a *Agent) serveTrace(w http.ResponseWriter, r *http.Request) {
@@ -76,7 +69,7 @@ func (a *Agent) serveTrace(w http.ResponseWriter, r *http.Request) {
 }
 
 // describeOutcome names the route and member of a request, and the agent's error if there is one.
-func describeOutcome(o *proxy.Outcome) Trial {
+func describeOutcome(o *proxy.Outcome) control.CheckResult {
 	parts := []string{"no route"}
 	if o.Hop {
 		parts[0] = "forwarded by another load balancer"
@@ -95,7 +88,7 @@ func describeOutcome(o *proxy.Outcome) Trial {
 	default:
 		parts = append(parts, "answered by the agent")
 	}
-	t := Trial{What: strings.Join(parts, ", ")}
+	t := control.CheckResult{What: strings.Join(parts, ", ")}
 	switch tries := o.Attempts + o.Refusals; {
 	case o.Reason != "" && o.Status >= http.StatusBadRequest && o.Status != proxy.StatusClientGone:
 		t.Problem = "reason: " + o.Reason

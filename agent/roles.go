@@ -20,7 +20,7 @@ func (a *Agent) balancesDuringDeployment() bool {
 	if !a.deployer.Announced().KeepsClients() {
 		return false
 	}
-	for r := range farmRoutes(a.config.Load()) {
+	for r := range config.FarmRoutes(a.config.Load()) {
 		if r.WhenEmpty == "any" || !disablesBalancing(r.Chain) {
 			return true
 		}

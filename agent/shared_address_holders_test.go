@@ -26,7 +26,7 @@ func TestStatusShowsHolderAndMovesOfSharedAddress(t *testing.T) {
 				if holder.Load() == h {
 					report.Holds = report.Able
 				}
-				if err := client.call(c.ctx, http.MethodPost, "/addresses", report, new(sharedip.ClusterView)); err != nil {
+				if err := client.Call(c.ctx, http.MethodPost, "/addresses", report, new(sharedip.ClusterView)); err != nil {
 					c.errorf("%v: %v", h, err)
 				}
 			})

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"backhand/agent/control"
 	"backhand/agent/internal/bans"
 	"backhand/agent/internal/replicated"
 	"backhand/gossip/gossiptest/lab"
@@ -63,14 +64,14 @@ func wantBanned(client string, want bool, agents ...*simHost) {
 
 // runBan runs a ban command and checks its report. want maps each host to a substring of the
 // problem or exemption reported for it, or to "" for none.
-func (h *simHost) runBan(cmd BanCommand, want map[string]string) BanReport {
+func (h *simHost) runBan(cmd control.BanCommand, want map[string]string) control.BanReport {
 	c := h.cluster
 	c.t.Helper()
 	cmd.User, cmd.For = "ann", cmp.Or(cmd.For, time.Hour)
 	time.Sleep(confirmedBanInterval) // commands in a burst are not confirmed
 	report, err := h.client().Ban(c.ctx, cmd)
 	c.must(err)
-	if len(report.Hosts) != len(want) || slices.ContainsFunc(report.Hosts, func(h BanHost) bool {
+	if len(report.Hosts) != len(want) || slices.ContainsFunc(report.Hosts, func(h control.BanHost) bool {
 		text := h.Problem + h.Exempt
 		return !strings.Contains(text, want[h.Name]) || (want[h.Name] == "" && text != "")
 	}) {
@@ -93,7 +94,7 @@ func TestBanReachesAllLoadBalancers(t *testing.T) {
 		all := c.addBanPeers(true, "lb1", "lb2", "lb3")
 		lb1, lb2, lb3 := all[0], all[1], all[2]
 		applied := map[string]string{"lb1": "", "lb2": "", "lb3": ""}
-		lb1.runBan(BanCommand{Address: "2001:db8::7", Reason: "secret reason"}, applied)
+		lb1.runBan(control.BanCommand{Address: "2001:db8::7", Reason: "secret reason"}, applied)
 		wantBanned("2001:db8::8", true, all...)
 		wantBanned("2001:db8:0:1::7", false, all...)
 		for path, want := range map[string]string{"metrics": "backhand_bans 1", "": "<dt>Bans</dt><dd>1;", "view.json": "1 added"} {
@@ -104,10 +105,10 @@ func TestBanReachesAllLoadBalancers(t *testing.T) {
 
 		// A host that receives a ban does not apply it to its own trusted proxies.
 		lb3.reloadWithBans(obeyBans, `"203.0.113.9"`)
-		lb1.runBan(BanCommand{Address: "203.0.113.0/24"}, map[string]string{"lb1": "", "lb2": "", "lb3": "a trusted proxy"})
+		lb1.runBan(control.BanCommand{Address: "203.0.113.0/24"}, map[string]string{"lb1": "", "lb2": "", "lb3": "a trusted proxy"})
 		wantBanned("203.0.113.9", false, lb3)
 		wantBanned("203.0.113.8", true, lb3)
-		if r := lb2.runBan(BanCommand{Address: "203.0.113.8", Unban: true}, applied); r.Changed || fmt.Sprint(r.CoveredBy) != "[203.0.113.0/24]" {
+		if r := lb2.runBan(control.BanCommand{Address: "203.0.113.8", Unban: true}, applied); r.Changed || fmt.Sprint(r.CoveredBy) != "[203.0.113.0/24]" {
 			c.t.Errorf("an unban inside a network reports %+v", r)
 		}
 
@@ -115,15 +116,15 @@ func TestBanReachesAllLoadBalancers(t *testing.T) {
 		// much higher version number.
 		future := replicated.Entry{Key: "198.51.100.1", Value: banValuePrefix, Version: replicated.Version{Counter: 1 << 50, Node: node.ID{9}}}
 		c.must(lb1.sendBans(lb2, future.Record(time.Now())))
-		lb1.runBan(BanCommand{Address: "198.51.100.1", Unban: true}, applied)
+		lb1.runBan(control.BanCommand{Address: "198.51.100.1", Unban: true}, applied)
 		wantBanned("198.51.100.1", false, all...)
 
 		// A host that was offline must learn of the changes that it missed, and must not undo them.
 		lb3.stop()
 		applied["lb3"] = "catches up"
-		lb1.runBan(BanCommand{Address: "2001:db8::7", Unban: true}, applied)
-		lb1.runBan(BanCommand{Address: "203.0.113.0/24", For: time.Second}, applied)
-		lb1.runBan(BanCommand{Address: "198.51.100.2"}, applied)
+		lb1.runBan(control.BanCommand{Address: "2001:db8::7", Unban: true}, applied)
+		lb1.runBan(control.BanCommand{Address: "203.0.113.0/24", For: time.Second}, applied)
+		lb1.runBan(control.BanCommand{Address: "198.51.100.2"}, applied)
 		c.eventually(func() error { return checkBanned("203.0.113.8", false, lb1, lb2) })
 		lb3.start()
 		c.eventually(func() error {
@@ -138,12 +139,12 @@ func TestBansFollowObey(t *testing.T) {
 		all := c.addBanPeers(true, "lb1", "lb2")
 		lb1, lb2 := all[0], all[1]
 		applied, ignored := map[string]string{"lb1": "", "lb2": ""}, map[string]string{"lb1": "", "lb2": "node.obey"}
-		lb1.runBan(BanCommand{Address: "203.0.113.1"}, applied)
-		lb2.runBan(BanCommand{Address: "203.0.113.2"}, applied)
+		lb1.runBan(control.BanCommand{Address: "203.0.113.1"}, applied)
+		lb2.runBan(control.BanCommand{Address: "203.0.113.2"}, applied)
 		for _, obey := range []string{`"ban"`, `"unban"`, ""} {
 			lb2.reloadWithBans(obey, "")
-			lb1.runBan(BanCommand{Address: "203.0.113.2", Unban: true}, ignored)
-			lb1.runBan(BanCommand{Address: "203.0.113.3"}, ignored)
+			lb1.runBan(control.BanCommand{Address: "203.0.113.2", Unban: true}, ignored)
+			lb1.runBan(control.BanCommand{Address: "203.0.113.3"}, ignored)
 			wantBanned("203.0.113.1", false, lb2)
 			wantBanned("203.0.113.2", true, lb2)
 			wantBanned("203.0.113.3", false, lb2)
@@ -151,7 +152,7 @@ func TestBansFollowObey(t *testing.T) {
 				c.t.Errorf("obey = [%s] has a warning: %v", obey, warned)
 			}
 		}
-		lb2.runBan(BanCommand{Address: "203.0.113.4"}, applied)
+		lb2.runBan(control.BanCommand{Address: "203.0.113.4"}, applied)
 		wantBanned("203.0.113.4", true, all...)
 		if list, err := lb2.client().Bans(c.ctx); err != nil || len(list) != 4 || list[0].Note == "" || list[1].Note != "" {
 			c.t.Errorf("the list is %+v, error %v", list, err)
@@ -163,13 +164,13 @@ func TestBansFollowObey(t *testing.T) {
 
 		// With the options that fail2ban uses, one host must neither shorten nor lift a ban that
 		// another host made.
-		lb2.runBan(BanCommand{Address: "203.0.113.1", For: time.Minute, KeepLonger: true, Reason: "jail"}, applied)
-		lb2.runBan(BanCommand{Address: "203.0.113.1", Unban: true, Reason: "jail"}, applied)
-		lb1.runBan(BanCommand{Address: "203.0.113.5", Reason: "jail"}, applied)
-		lb2.runBan(BanCommand{Address: "203.0.113.5", Unban: true, Reason: "jail"}, applied)
+		lb2.runBan(control.BanCommand{Address: "203.0.113.1", For: time.Minute, KeepLonger: true, Reason: "jail"}, applied)
+		lb2.runBan(control.BanCommand{Address: "203.0.113.1", Unban: true, Reason: "jail"}, applied)
+		lb1.runBan(control.BanCommand{Address: "203.0.113.5", Reason: "jail"}, applied)
+		lb2.runBan(control.BanCommand{Address: "203.0.113.5", Unban: true, Reason: "jail"}, applied)
 		wantBanned("203.0.113.1", true, all...)
 		wantBanned("203.0.113.5", true, all...)
-		lb1.runBan(BanCommand{Address: "203.0.113.5", Unban: true, Reason: "jail"}, applied)
+		lb1.runBan(control.BanCommand{Address: "203.0.113.5", Unban: true, Reason: "jail"}, applied)
 		wantBanned("203.0.113.5", false, all...)
 	})
 }
@@ -180,12 +181,12 @@ func TestBansWithoutKeysAreLocalAndPersist(t *testing.T) {
 		lb := all[0]
 		lb.reloadWithBans("", `"2001:db8::1"`)
 		for _, address := range []string{"203.0.113.1", "203.0.113.2", "2001:db8::7/128"} { // only the first is saved at once
-			if r := lb.runBan(BanCommand{Address: address}, map[string]string{"lb1": "", "lb2": "keys are not enforced"}); !r.IsLocal {
+			if r := lb.runBan(control.BanCommand{Address: address}, map[string]string{"lb1": "", "lb2": "keys are not enforced"}); !r.IsLocal {
 				c.t.Errorf("got report %+v, want a local ban", r)
 			}
 		}
 		for address, want := range map[string]string{"2001:db8::7": "write 2001:db8::7/128", "127.0.0.0/24": "localhost", "10.0.0.0/8": "too large"} {
-			if _, err := lb.client().Ban(c.ctx, BanCommand{Address: address, Forever: true}); err == nil || !strings.Contains(err.Error(), want) {
+			if _, err := lb.client().Ban(c.ctx, control.BanCommand{Address: address, Forever: true}); err == nil || !strings.Contains(err.Error(), want) {
 				c.t.Errorf("%s: error %v, want %q", address, err, want)
 			}
 		}
@@ -195,7 +196,7 @@ func TestBansWithoutKeysAreLocalAndPersist(t *testing.T) {
 			return errors.Join(checkBanned("203.0.113.2", true, lb), checkBanned("2001:db8::7", true, lb))
 		})
 		wantBanned("203.0.113.2", false, all[1])
-		if r, err := lb.client().Ban(c.ctx, BanCommand{Address: "2001:db8::7", Unban: true}); err != nil || !r.Changed {
+		if r, err := lb.client().Ban(c.ctx, control.BanCommand{Address: "2001:db8::7", Unban: true}); err != nil || !r.Changed {
 			c.t.Errorf("the unban of a single IPv6 address reports %+v, %v", r, err)
 		}
 	})
@@ -208,8 +209,8 @@ func TestBurstOfBansFillsTable(t *testing.T) {
 		all := c.addBanPeers(true, "lb1", "lb2", "lb3")
 		lb1, late := all[0], all[2]
 		late.stop()
-		ban := func(i int, unban bool) (bans.Report, error) {
-			return lb1.agent.bans.Execute(c.ctx, bans.Command{Address: fmt.Sprintf("198.18.%d.%d", i>>8, i&255), For: time.Hour, Unban: unban})
+		ban := func(i int, unban bool) (control.BanReport, error) {
+			return lb1.agent.bans.Execute(c.ctx, control.BanCommand{Address: fmt.Sprintf("198.18.%d.%d", i>>8, i&255), For: time.Hour, Unban: unban})
 		}
 		const burst = 1000
 		var earlier []replicated.Record

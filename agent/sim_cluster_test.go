@@ -23,6 +23,7 @@ import (
 	"github.com/hashicorp/go-sockaddr"
 
 	"backhand/agent/config"
+	"backhand/agent/control"
 	"backhand/agent/internal/component/componenttest"
 	"backhand/agent/internal/hostnet/hostnettest"
 	"backhand/candidacy"
@@ -383,7 +384,9 @@ func (h *simHost) reload(settings string) {
 	h.cluster.must(reloadBy(h.cluster.ctx, h.client(), false))
 }
 
-func (h *simHost) client() *Client { return newClient(h.machine().stateDir, h.machine()) }
+func (h *simHost) client() *control.Client {
+	return control.NewClientOn(h.machine().stateDir, h.machine())
+}
 
 // findings returns the texts of the agent's findings of one kind.
 func (h *simHost) findings(kind string) (text string) {

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"backhand/agent/control"
 	"backhand/agent/internal/copykeeper"
 	"backhand/agent/internal/deploy/rollout"
 	"backhand/gossip/finding"
@@ -114,7 +115,7 @@ func TestCopiesHideNoBadRelease(t *testing.T) {
 			t.Run(fmt.Sprint(hosts, ",", bad), func(t *testing.T) {
 				l := siteLayout{identical: true, members: hosts, check: true, frontSettings: keepCopies + "hold = '30s'\n"}
 				simulateSite(t, l, func(s *simSite) {
-					r, options := s.startReaders(), Deployment{Force: hosts == 1, AwaitVerdict: true}
+					r, options := s.startReaders(), control.Deployment{Force: hosts == 1, AwaitVerdict: true}
 					s.must(s.wait(s.deploy(s.members[0], goodRelease, options)))
 					if n := r.copies.Load(); n > 0 {
 						s.errorf("a good deployment has caused %d copies", n)
@@ -130,7 +131,7 @@ func TestCopiesHideNoBadRelease(t *testing.T) {
 func TestDrainedSiteShowsNoCopies(t *testing.T) {
 	simulateSite(t, siteLayout{identical: true, members: 1, check: true, frontSettings: keepCopies}, func(s *simSite) {
 		r := s.startReaders()
-		d := s.deploy(s.members[0], goodRelease, Deployment{Force: true})
+		d := s.deploy(s.members[0], goodRelease, control.Deployment{Force: true})
 		s.waitFor(time.Minute, "the program", d.ran.Load)
 		s.waitFor(time.Minute, "its end", func() bool { return s.members[0].step() == rollout.Idle })
 		if r.copies.Load() > 0 || r.errors.Load() == 0 {

@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"backhand/agent/control"
+	"backhand/agent/filecheck"
 	"backhand/agent/internal/hostnet/hostnettest"
 	"backhand/gossip/finding"
 )
@@ -78,11 +80,11 @@ func TestSplitSurvivesRouteEdits(t *testing.T) {
 		lb1.settings = strings.Replace(lb1.settings, "a.example", "b.example", 1)
 		lb1.start()
 		s.wantOnly("green", "/shop/", lb1)
-		all, err := lb1.client().Split(s.ctx, SplitCommand{})
+		all, err := lb1.client().Split(s.ctx, control.SplitCommand{})
 		if err != nil || len(all) != 1 || !strings.HasPrefix(all[0].Route, "b.example,") || all[0].Override["green"] != 100 {
 			s.errorf("the splits are %+v, %v; want only the new name", all, err)
 		}
-		_, err = lb1.client().Split(s.ctx, SplitCommand{Route: "www.example/shop", Reset: true})
+		_, err = lb1.client().Split(s.ctx, control.SplitCommand{Route: "www.example/shop", Reset: true})
 		s.must(err)
 		s.wantOnly("blue", "/shop/", lb1)
 	})
@@ -120,7 +122,7 @@ func TestEditWarnsIfItEndsASplit(t *testing.T) {
 			lb.writeConfig()
 			cfg, err := lb.loadConfig()
 			s.must(err)
-			warnings := lb.client().RouteWarnings(s.ctx, cfg)
+			warnings := filecheck.Warnings(s.ctx, lb.client(), cfg)
 			s.wantOnly("green", "/shop/", lb)
 			lb.reload(lb.settings)
 			s.wantOnly(tt.farm, "/shop/", lb)
@@ -141,13 +143,13 @@ func TestSplitNeverDisplacesAnotherSite(t *testing.T) {
 		lb.reloadWithSplit("blue = 100, green = 0")
 		other.settings += api
 		other.reloadWithSplit("api = 100, green = 0")
-		other.runSplit(SplitCommand{Shares: "green=100", Force: true}, map[string]string{"lb1": "", "lb2": ""})
+		other.runSplit(control.SplitCommand{Shares: "green=100", Force: true}, map[string]string{"lb1": "", "lb2": ""})
 		c.wantError(lb.splitShop("blue"), "different names")
 		c.must(errors.Join(lb.checkServedBy("green"), other.checkServedBy("green")))
 
 		// With a name of its own, the route no longer affects the name that it had.
 		lb.reload(strings.Replace(lb.settings, "'shop'", "'store'", 1))
-		_, err := lb.client().Split(c.ctx, SplitCommand{Route: "store", Reset: true})
+		_, err := lb.client().Split(c.ctx, control.SplitCommand{Route: "store", Reset: true})
 		c.must(err)
 		time.Sleep(10 * time.Second)
 		c.must(errors.Join(lb.checkServedBy("blue"), other.checkServedBy("green")))
@@ -168,7 +170,7 @@ func TestStateOfAnotherClusterAppliesOnlyOnceAdopted(t *testing.T) {
 	simulateShop(t, func(s *simSite, blue []*simHost) {
 		lb, banned := s.fronts[0], s.newVisitor(2)
 		s.must(errors.Join(lb.splitShop("green"), lb.setServer("blue1", "off")))
-		lb.runBan(BanCommand{Address: "203.0.113.2"}, map[string]string{"lb1": "", "lb2": ""})
+		lb.runBan(control.BanCommand{Address: "203.0.113.2"}, map[string]string{"lb1": "", "lb2": ""})
 		lb.stop()
 		lb.clusterName = "renamed"
 		lb.start()

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"backhand/agent/control"
 	"backhand/agent/internal/deploy/farmguard"
 	"backhand/agent/internal/deploy/rollout"
 	"backhand/agent/internal/hostnet/hostnettest"
@@ -44,7 +45,7 @@ func TestGoodReleaseLosesNoRequestAndRaisesNoFinding(t *testing.T) {
 				s.errorf("finding: %s", text)
 			}
 		})
-		s.must(s.wait(s.deployAll(missingAssets, Deployment{})...))
+		s.must(s.wait(s.deployAll(missingAssets, control.Deployment{})...))
 		if s.failures.Load() > 0 {
 			s.errorf("%d requests failed", s.failures.Load())
 		}
@@ -76,9 +77,9 @@ func TestCommandsKeepTheLastWorkingMember(t *testing.T) {
 			inject(s)
 			time.Sleep(passiveDetectionTime)
 			s.wantError(last.command("drain", last), "member of")
-			_, err := last.client().Command(s.ctx, Command{Do: "drain", Force: true, OnlyIfSole: true})
+			_, err := last.client().Command(s.ctx, control.Command{Do: "drain", Force: true, OnlyIfSole: true})
 			s.wantError(err, "member of")
-			d := s.deploy(last, goodRelease, Deployment{})
+			d := s.deploy(last, goodRelease, control.Deployment{})
 			s.fronts[0].wantFinding(finding.Deployment.Name, "backhand deploy on www1 is waiting")
 			s.wantRuns(0, d)
 			if !last.step().IsQueued() {
@@ -97,7 +98,7 @@ func TestDrainingHostReturnsIfTheOtherFails(t *testing.T) {
 				s.tasks.Go(func() { s.visitor.get(s.fronts[0], "/download?wait=40s") })
 				time.Sleep(time.Second)
 			}
-			d := s.deploy(s.members[0], goodRelease, Deployment{})
+			d := s.deploy(s.members[0], goodRelease, control.Deployment{})
 			d.host.waitForStep(rollout.Finishing)
 			inject(s)
 			s.waitFor(20*time.Second, "the return", func() bool { return d.host.agent.State() == node.Up })
@@ -129,7 +130,7 @@ func TestHostsThatLeaveTogetherKeepOneMember(t *testing.T) {
 				s.errorf("both reachable members are drained")
 			}
 		})
-		d := Deployment{MaxOut: 2}
+		d := control.Deployment{MaxOut: 2}
 		s.must(s.wait(s.deploy(s.members[0], goodRelease, d), s.deploy(s.members[1], goodRelease, d)))
 	})
 }
@@ -138,9 +139,9 @@ func TestHostsThatLeaveTogetherKeepOneMember(t *testing.T) {
 func TestForceIsAdvisedOnlyToASoleMember(t *testing.T) {
 	simulateSite(t, siteLayout{fronts: 1, members: 1}, func(s *simSite) {
 		h := s.members[0]
-		s.wantError(s.wait(s.deploy(h, goodRelease, Deployment{})), "--force")
+		s.wantError(s.wait(s.deploy(h, goodRelease, control.Deployment{})), "--force")
 		s.wantError(h.command("drain", h), "--force")
-		_, err := h.client().Command(s.ctx, Command{Do: "drain", Force: true, OnlyIfSole: true})
+		_, err := h.client().Command(s.ctx, control.Command{Do: "drain", Force: true, OnlyIfSole: true})
 		s.must(err)
 		s.must(h.command("undrain", h))
 
@@ -149,7 +150,7 @@ func TestForceIsAdvisedOnlyToASoleMember(t *testing.T) {
 			s.setFault(hostnettest.DropDatagrams, newcomer, append(unseen, s.members...)...)
 			deaf := s.addMember()
 			time.Sleep(8 * time.Second)
-			for _, err := range []error{s.wait(s.deploy(deaf, goodRelease, Deployment{})), deaf.command("drain", deaf)} {
+			for _, err := range []error{s.wait(s.deploy(deaf, goodRelease, control.Deployment{})), deaf.command("drain", deaf)} {
 				s.wantError(err, "backhand doctor")
 				if strings.Contains(err.Error(), "--force") {
 					s.errorf("%v is advised to use --force", deaf)
@@ -167,10 +168,10 @@ func TestBadReleaseStopsAtTheFirstHost(t *testing.T) {
 			if bad == brokenAPI { // the others must be found without any client
 				s.startTraffic(s.fronts[0], "/", "/page", "/api/")
 			}
-			all := s.deployAll(bad, Deployment{})
+			all := s.deployAll(bad, control.Deployment{})
 			s.wantError(s.wait(all...), "the command was not run")
 			s.wantRuns(1, all...)
-			s.must(s.wait(s.deployAll(goodRelease, Deployment{Grace: time.Millisecond})...))
+			s.must(s.wait(s.deployAll(goodRelease, control.Deployment{Grace: time.Millisecond})...))
 		})
 	}
 }
@@ -188,11 +189,11 @@ func TestReleaseWithOneBrokenPageStopsAtTheFirstHost(t *testing.T) {
 				s.visitor.get(s.fronts[0], []string{"/", "/cart", "/", "/search", "/about"}[requests%5])
 			})
 			time.Sleep(20 * time.Second)
-			all := s.deployAll(brokenCart, Deployment{AwaitVerdict: true})
+			all := s.deployAll(brokenCart, control.Deployment{AwaitVerdict: true})
 			err := s.wait(all...)
 			s.wantRuns(1, all...)
 			s.wantError(err, "requests for GET /cart;")
-			s.must(s.wait(s.deployAll(goodRelease, Deployment{})...))
+			s.must(s.wait(s.deployAll(goodRelease, control.Deployment{})...))
 		})
 	}
 }
@@ -207,7 +208,7 @@ func TestOneBrokenPageStopsAtTheFirstOfIdenticalHosts(t *testing.T) {
 		simulateSite(t, l, func(s *simSite) {
 			s.startVisits(0, "/", "/cart", "/search")
 			time.Sleep(30 * time.Second)
-			all := s.deployAll(brokenCart, Deployment{})
+			all := s.deployAll(brokenCart, control.Deployment{})
 			s.wantError(s.wait(all...), "is bad: deploy the previous version")
 			s.wantRuns(1, all...)
 		})
@@ -218,8 +219,8 @@ func TestOneBrokenPageStopsAtTheFirstOfIdenticalHosts(t *testing.T) {
 func TestIntermittentFailureDoesNotDrainTheNextHostAgain(t *testing.T) {
 	simulateSite(t, twoMembers, func(s *simSite) {
 		first := s.members[0]
-		s.must(s.wait(s.deploy(first, goodRelease, Deployment{AwaitVerdict: true})))
-		next := s.deploy(s.members[1], goodRelease, Deployment{Grace: 20 * time.Second})
+		s.must(s.wait(s.deploy(first, goodRelease, control.Deployment{AwaitVerdict: true})))
+		next := s.deploy(s.members[1], goodRelease, control.Deployment{Grace: 20 * time.Second})
 		next.host.waitForStep(rollout.Draining)
 		s.repeat(4*time.Second, func() {
 			first.app.set(map[release]release{goodRelease: deadRelease, deadRelease: goodRelease}[first.app.current()])
@@ -242,11 +243,11 @@ func TestIntermittentFailureDoesNotDrainTheNextHostAgain(t *testing.T) {
 func TestBlockedQueueKeepsItsFinding(t *testing.T) {
 	simulateSite(t, siteLayout{fronts: 1, members: 3}, func(s *simSite) {
 		s.startTraffic(s.fronts[0], "/api/")
-		s.must(s.wait(s.deploy(s.members[0], goodRelease, Deployment{AwaitVerdict: true})))
+		s.must(s.wait(s.deploy(s.members[0], goodRelease, control.Deployment{AwaitVerdict: true})))
 		s.members[0].app.set(brokenAPI) // after the verdict
 		s.waitFor(time.Minute, "errors", func() bool { return s.failures.Load() >= 4 })
 		for _, h := range s.members[1:] {
-			s.deploy(h, brokenAPI, Deployment{Version: "v2", HealthTimeout: time.Hour})
+			s.deploy(h, brokenAPI, control.Deployment{Version: "v2", HealthTimeout: time.Hour})
 		}
 		const want = "www2, www3 is waiting: www1 has been failing"
 		time.Sleep(40 * time.Second)
@@ -256,7 +257,7 @@ func TestBlockedQueueKeepsItsFinding(t *testing.T) {
 				s.errorf("the finding is %q, want %q", s.fronts[0].findings(finding.Deployment.Name), want)
 			}
 		}
-		s.wantError(s.wait(s.deploy(s.members[1], goodRelease, Deployment{})), "(deploy v2: waiting for its turn)")
+		s.wantError(s.wait(s.deploy(s.members[1], goodRelease, control.Deployment{})), "(deploy v2: waiting for its turn)")
 	})
 }
 
@@ -266,8 +267,8 @@ func TestFirstErrorOfAReleaseDelaysTheNextHost(t *testing.T) {
 		for range 2 { // one for each member
 			s.visitor.get(s.fronts[0], "/api/")
 		}
-		s.must(s.wait(s.deploy(s.members[0], brokenAPI, Deployment{})))
-		next := s.deploy(s.members[1], brokenAPI, Deployment{})
+		s.must(s.wait(s.deploy(s.members[0], brokenAPI, control.Deployment{})))
+		next := s.deploy(s.members[1], brokenAPI, control.Deployment{})
 		next.host.waitForStep(rollout.Draining)
 		time.Sleep(time.Second)
 		s.visitor.get(s.fronts[0], "/api/")
@@ -292,7 +293,7 @@ func TestDeploymentOnABusyFarm(t *testing.T) {
 					other.app.set(next)
 				}
 			})
-			if err := s.wait(s.deploy(h, goodRelease, Deployment{Grace: 20 * time.Second})); !strings.Contains(fmt.Sprint(err), want) {
+			if err := s.wait(s.deploy(h, goodRelease, control.Deployment{Grace: 20 * time.Second})); !strings.Contains(fmt.Sprint(err), want) {
 				s.errorf("%q: deploy ends with %v, want %s", check, err, want)
 			}
 		})
@@ -305,8 +306,8 @@ func TestDeploymentOnABusyFarm(t *testing.T) {
 func TestReleaseThatFailsLaterStopsTheNextHost(t *testing.T) {
 	for _, check := range []bool{false, true} {
 		simulateSite(t, siteLayout{members: 3, check: check}, func(s *simSite) {
-			s.must(s.wait(s.deploy(s.members[0], goodRelease, Deployment{AwaitVerdict: true})))
-			next := s.deploy(s.members[1], goodRelease, Deployment{MaxOut: 2})
+			s.must(s.wait(s.deploy(s.members[0], goodRelease, control.Deployment{AwaitVerdict: true})))
+			next := s.deploy(s.members[1], goodRelease, control.Deployment{MaxOut: 2})
 			next.host.waitForStep(rollout.Draining)
 			s.members[0].app.set(deadRelease)
 			next.host.wantFinding(finding.Deployment.Name, "www1 has been failing")
@@ -321,13 +322,13 @@ func TestReleaseThatFailsLaterStopsTheNextHost(t *testing.T) {
 func TestRollbackEndsTheWaitingDeployments(t *testing.T) {
 	simulateSite(t, twoMembers, func(s *simSite) {
 		s.startTraffic(s.fronts[0], "/", "/api/")
-		first := s.deploy(s.members[0], goodRelease, Deployment{AwaitVerdict: true})
+		first := s.deploy(s.members[0], goodRelease, control.Deployment{AwaitVerdict: true})
 		first.host.waitForStep(rollout.Draining)
-		second := s.deploy(s.members[1], brokenAPI, Deployment{HealthTimeout: time.Hour, Grace: 10 * time.Second})
+		second := s.deploy(s.members[1], brokenAPI, control.Deployment{HealthTimeout: time.Hour, Grace: 10 * time.Second})
 		s.must(s.wait(first))
 		first.host.app.set(brokenAPI)
 		second.host.wantFinding(finding.Deployment.Name, "www1 has been failing")
-		s.must(s.wait(s.deploy(first.host, goodRelease, Deployment{})))
+		s.must(s.wait(s.deploy(first.host, goodRelease, control.Deployment{})))
 		s.wantError(s.wait(second), "the deployment failed on www1")
 		s.wantRuns(0, second)
 	})
@@ -348,7 +349,7 @@ func TestUsualErrorsDoNotStopADeployment(t *testing.T) {
 			s.visitor.get(s.fronts[0], fmt.Sprintf("/%d/?fail=%v", requests%7, requests%25 == 0))
 		})
 		time.Sleep(10 * time.Second)
-		s.must(s.wait(s.deployAll(brokenAPI, Deployment{})...))
+		s.must(s.wait(s.deployAll(brokenAPI, control.Deployment{})...))
 	})
 }
 
@@ -359,14 +360,14 @@ func TestBrokenFarmCanBeRepairedOnAllHostsAtOnce(t *testing.T) {
 		for broken := 1; broken <= 2; broken++ {
 			simulateSite(t, siteLayout{fronts: 1, members: 2, check: check}, func(s *simSite) {
 				s.startTraffic(s.fronts[0], "/")
-				s.must(s.wait(s.deployAll(goodRelease, Deployment{Grace: time.Millisecond})...))
+				s.must(s.wait(s.deployAll(goodRelease, control.Deployment{Grace: time.Millisecond})...))
 				for _, h := range s.members[:broken] {
 					h.app.set(deadRelease)
 				}
 				time.Sleep(passiveDetectionTime)
-				ahead := s.deploy(s.members[1], goodRelease, Deployment{})
+				ahead := s.deploy(s.members[1], goodRelease, control.Deployment{})
 				time.Sleep(2 * time.Second)
-				s.must(s.wait(ahead, s.deploy(s.members[0], goodRelease, Deployment{})))
+				s.must(s.wait(ahead, s.deploy(s.members[0], goodRelease, control.Deployment{})))
 			})
 		}
 	}
@@ -379,7 +380,7 @@ func TestApplicationWithoutAHomePageCanBeDeployedAndDrained(t *testing.T) {
 			for _, h := range s.members {
 				h.app.set(always)
 			}
-			s.must(s.wait(s.deployAll(always, Deployment{})...))
+			s.must(s.wait(s.deployAll(always, control.Deployment{})...))
 			s.must(s.fronts[0].command("drain", s.members[0]))
 		})
 	}
@@ -389,7 +390,7 @@ func TestApplicationWithoutAHomePageCanBeDeployedAndDrained(t *testing.T) {
 func TestBrokenHostsAtTheEndOfTheQueueAreRepairedFirst(t *testing.T) {
 	lab.Long(t)
 	simulateSite(t, siteLayout{fronts: 1, members: 6}, func(s *simSite) {
-		quickly := Deployment{Grace: time.Millisecond}
+		quickly := control.Deployment{Grace: time.Millisecond}
 		s.must(s.wait(s.deploy(s.members[4], goodRelease, quickly), s.deploy(s.members[5], goodRelease, quickly)))
 		s.members[4].app.set(brokenAPI)
 		s.waitFor(time.Minute, "errors", func() bool {
@@ -411,15 +412,15 @@ func TestRepairMustAnswerAsBeforeTheFailure(t *testing.T) {
 	simulateSite(t, twoMembers, func(s *simSite) {
 		h := s.members[0]
 		for range 2 {
-			s.wantError(s.wait(s.deploy(h, deadRelease, Deployment{})), "GET / of web: 502")
+			s.wantError(s.wait(s.deploy(h, deadRelease, control.Deployment{})), "GET / of web: 502")
 			h.waitForStep(rollout.Failed)
 			h.stop()
 			h.start()
 			time.Sleep(3 * time.Second)
 		}
-		early := s.deploy(s.members[1], goodRelease, Deployment{MaxOut: 2})
+		early := s.deploy(s.members[1], goodRelease, control.Deployment{MaxOut: 2})
 		time.Sleep(3 * time.Second)
-		s.must(s.wait(early, s.deploy(h, goodRelease, Deployment{})))
+		s.must(s.wait(early, s.deploy(h, goodRelease, control.Deployment{})))
 	})
 }
 
@@ -429,7 +430,7 @@ func TestHealthyHostReturnsWhicheverPeerIsSilent(t *testing.T) {
 		for _, crashes := range []bool{true, false} {
 			simulateSite(t, siteLayout{fronts: 2, members: 1}, func(s *simSite) {
 				h, standby := s.members[0], s.fronts[1]
-				d := s.deploy(h, goodRelease, Deployment{Force: true})
+				d := s.deploy(h, goodRelease, control.Deployment{Force: true})
 				h.waitForStep(step)
 				if crashes {
 					standby.crash()
@@ -462,7 +463,7 @@ func TestPeersThatShutDownBlockNothing(t *testing.T) {
 		s.members[0].start()
 		time.Sleep(10 * time.Second)
 		for _, h := range s.members[:2] {
-			s.must(s.wait(s.deploy(h, goodRelease, Deployment{})))
+			s.must(s.wait(s.deploy(h, goodRelease, control.Deployment{})))
 		}
 	})
 }
@@ -478,7 +479,7 @@ func TestPartitionStopsDeploymentsUntilItHeals(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		s.startTraffic(s.fronts[0], "/")
 		s.network.SetLoss(0.1)
-		all := s.deployAll(goodRelease, Deployment{})
+		all := s.deployAll(goodRelease, control.Deployment{})
 		s.members[0].wantFinding(finding.Deployment.Name, "www1, www2 is waiting: www3 is silent")
 		s.wantRuns(0, all...)
 		s.setFault(hostnettest.None, s.members[2], s.members...)
@@ -501,8 +502,8 @@ func TestDeployAndDrainWaitForTheSameDownload(t *testing.T) {
 		if line, _ := bufio.NewReader(webSocket).ReadString('\n'); !strings.Contains(line, " 101 ") {
 			s.errorf("the WebSocket gets %q", line)
 		}
-		d := s.deploy(h, goodRelease, Deployment{Force: true})
-		s.repeat(time.Second, func() { _, _ = h.client().Command(s.ctx, Command{}) })
+		d := s.deploy(h, goodRelease, control.Deployment{Force: true})
+		s.repeat(time.Second, func() { _, _ = h.client().Command(s.ctx, control.Command{}) })
 		if status, _ := s.visitor.get(h, "/download?wait=50s"); status != http.StatusOK {
 			s.errorf("the download ends with %d", status)
 		}
@@ -526,8 +527,8 @@ func TestBlueGreenOnTheSameHosts(t *testing.T) {
 		s.beforeInstall = func(h *simHost, _ release) {
 			(&simApp{host: h, addr: "127.0.0.1:8081", release: goodRelease}).listen()
 		}
-		s.must(s.wait(s.deployAll(goodRelease, Deployment{})...))
-		_, err := front.client().Split(s.ctx, SplitCommand{Route: "/", Shares: "web=0 green=100"})
+		s.must(s.wait(s.deployAll(goodRelease, control.Deployment{})...))
+		_, err := front.client().Split(s.ctx, control.SplitCommand{Route: "/", Shares: "web=0 green=100"})
 		s.must(err)
 		if s.failures.Load() > 0 {
 			s.errorf("%d requests failed", s.failures.Load())
@@ -542,7 +543,7 @@ func TestSplitDoesNotSwitchToAnUnreachableFarm(t *testing.T) {
 		s.setFault(hostnettest.RejectTCP, s.fronts[1], blue...)
 		s.visitor.get(s.fronts[1], "/blue/")
 		s.wantError(s.fronts[0].splitShop("blue"), "lb2 has no available member of blue")
-		_, err := s.fronts[0].client().Split(s.ctx, SplitCommand{Route: "www.example/shop", Reset: true})
+		_, err := s.fronts[0].client().Split(s.ctx, control.SplitCommand{Route: "www.example/shop", Reset: true})
 		s.wantError(err, "lb2 has no available member of blue")
 	})
 }

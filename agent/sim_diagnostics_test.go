@@ -35,7 +35,7 @@ func TestDiagnosticsFindWhyRequestsWouldFail(t *testing.T) {
 				}) + "weight = 0.25\ncheck_pages = []\n"
 				member.start()
 				time.Sleep(3 * time.Second)
-				all, err := front.client().Try(c.ctx)
+				all, err := front.client().RunChecks(c.ctx)
 				if err != nil || len(all) == 0 {
 					c.t.Fatalf("got no probe results: %v", err)
 				}

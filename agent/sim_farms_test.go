@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"backhand/agent/control"
 	"backhand/agent/internal/deploy/rollout"
 	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
@@ -58,8 +59,8 @@ func TestTwoFarmsDeployAtOnce(t *testing.T) {
 			}
 		})
 		s.must(s.wait(slices.Concat(
-			s.deployAll(goodRelease, Deployment{Farm: "web", Version: "v2", AwaitVerdict: true}),
-			s.deployAll(goodRelease, Deployment{Farm: "wiki", Version: "w7", AwaitVerdict: true}))...))
+			s.deployAll(goodRelease, control.Deployment{Farm: "web", Version: "v2", AwaitVerdict: true}),
+			s.deployAll(goodRelease, control.Deployment{Farm: "wiki", Version: "w7", AwaitVerdict: true}))...))
 		if s.failures.Load() > 0 || !overlapped {
 			s.errorf("%d requests failed; some host deployed both farms at once: %v", s.failures.Load(), overlapped)
 		}
@@ -73,7 +74,7 @@ func TestTwoFarmsDeployAtOnce(t *testing.T) {
 		}
 		s.wantVersions("web", "v2 v2 v2")
 		s.wantVersions("wiki", "w7 w7 w7")
-		s.must(s.wait(s.deployAll(goodRelease, Deployment{Version: "all"})...))
+		s.must(s.wait(s.deployAll(goodRelease, control.Deployment{Version: "all"})...))
 		s.wantVersions("wiki", "all all all")
 	})
 }
@@ -82,14 +83,14 @@ func TestTwoFarmsDeployAtOnce(t *testing.T) {
 func TestFarmKeepsItsSessionsDuringItsGrace(t *testing.T) {
 	simulateTwoSites(t, 2, func(s *simSite) {
 		moves, h := s.startUsers(4), s.members[0]
-		d := s.deploy(h, goodRelease, Deployment{Farm: "web", Grace: time.Minute})
+		d := s.deploy(h, goodRelease, control.Deployment{Farm: "web", Grace: time.Minute})
 		time.Sleep(30 * time.Second)
 		for range 6 {
 			if _, body := s.visitor.get(h, "/"); body == h.name || moves.Load() > 0 {
 				s.errorf("a new client reaches %s, and %d sessions have moved", body, moves.Load())
 			}
 		}
-		s.wantError(s.wait(s.deploy(h, goodRelease, Deployment{})), "already deploying")
+		s.wantError(s.wait(s.deploy(h, goodRelease, control.Deployment{})), "already deploying")
 		s.must(s.wait(d))
 	})
 }
@@ -100,21 +101,21 @@ func TestFailureOfOneFarmLeavesTheOtherAlone(t *testing.T) {
 	simulateTwoSites(t, 2, func(s *simSite) {
 		h := s.members[0]
 		s.startTraffic(h, "/")
-		_, err := s.deployAndWait(h, goodRelease, Deployment{Farm: "shop"})
+		_, err := s.deployAndWait(h, goodRelease, control.Deployment{Farm: "shop"})
 		s.wantError(err, "use one of web, wiki")
-		_, err = s.deployAndWait(h, deadRelease, Deployment{Farm: "wiki"})
+		_, err = s.deployAndWait(h, deadRelease, control.Deployment{Farm: "wiki"})
 		s.wantError(err, "farm wiki: GET /health")
 		s.members[1].wantFinding(finding.Deployment.Name, "a deployment failed on www1")
-		s.must(s.wait(s.deployAll(goodRelease, Deployment{Farm: "web", AwaitVerdict: true})...))
+		s.must(s.wait(s.deployAll(goodRelease, control.Deployment{Farm: "web", AwaitVerdict: true})...))
 		if s.failures.Load() > 0 || h.agent.State() != node.Up {
 			s.errorf("%d requests to the other farm failed, and the host is %v", s.failures.Load(), h.agent.State())
 		}
 		h.stop()
 		h.start()
 		h.wantFinding(finding.Deployment.Name, "farm wiki on www1 is out of service")
-		_, err = s.deployAndWait(s.members[1], deadRelease, Deployment{Farm: "wiki"})
+		_, err = s.deployAndWait(s.members[1], deadRelease, control.Deployment{Farm: "wiki"})
 		s.wantError(err, "failed on www1")
-		s.must(s.wait(s.deployAll(goodRelease, Deployment{Farm: "wiki"})...))
+		s.must(s.wait(s.deployAll(goodRelease, control.Deployment{Farm: "wiki"})...))
 		h.wantFinding(finding.Deployment.Name, "")
 	})
 }
@@ -128,15 +129,15 @@ func TestOnlyAFarmThatWasDownMayStayDown(t *testing.T) {
 				h.wiki.set(deadRelease)
 			}
 			time.Sleep(detectionTime)
-			all := s.deployAll(goodRelease, Deployment{MaxOut: 2, AwaitVerdict: true})
+			all := s.deployAll(goodRelease, control.Deployment{MaxOut: 2, AwaitVerdict: true})
 			s.must(s.wait(all...))
 			s.wantText(all[0].output.String(), "farm wiki is down on this host, as it was before")
-			_, err := s.deployAndWait(s.members[0], deadRelease, Deployment{})
+			_, err := s.deployAndWait(s.members[0], deadRelease, control.Deployment{})
 			s.wantError(err, "farm web: GET /health")
 		})
 	}
 	simulateTwoSites(t, 2, func(s *simSite) {
-		d := s.deploy(s.members[0], goodRelease, Deployment{})
+		d := s.deploy(s.members[0], goodRelease, control.Deployment{})
 		d.host.waitForStep(rollout.Running)
 		d.host.wiki.set(deadRelease)
 		s.wantError(s.wait(d), "farm wiki: GET /health")
@@ -149,7 +150,7 @@ func TestDeployChecksTheOriginBesideItsCheckPort(t *testing.T) {
 		h := s.members[0]
 		h.reload(strings.Replace(h.settings, "check = '/health'", "check = '/health'\ncheck_port = 8081", 1))
 		s.beforeInstall = func(h *simHost, _ release) { h.app.server.Close() }
-		s.wantError(s.wait(s.deploy(h, goodRelease, Deployment{})), "farm web: connect")
+		s.wantError(s.wait(s.deploy(h, goodRelease, control.Deployment{})), "farm web: connect")
 	})
 }
 
@@ -164,6 +165,6 @@ func TestFarmWhoseChecksFailCanBeRepaired(t *testing.T) {
 			h.wiki.set(brokenCheck)
 		}
 		time.Sleep(passiveDetectionTime)
-		s.must(s.wait(s.deployAll(goodRelease, Deployment{Farm: "wiki", AwaitVerdict: true})...))
+		s.must(s.wait(s.deployAll(goodRelease, control.Deployment{Farm: "wiki", AwaitVerdict: true})...))
 	})
 }

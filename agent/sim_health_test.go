@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"backhand/agent/control"
 	"backhand/agent/internal/deploy/farmguard"
 	"backhand/agent/internal/hostnet/hostnettest"
 	"backhand/gossip/finding"
@@ -104,7 +105,7 @@ func TestOneAssessmentOfEachFault(t *testing.T) {
 					if got := front.rowOf(bad).Condition; got != tc.condition || (verdict.Level == finding.LevelWell) != works {
 						s.errorf("the member is %s, and the status is %q", got, verdict.Text)
 					}
-					d := s.deploy(good, goodRelease, Deployment{TurnTimeout: 10 * time.Second})
+					d := s.deploy(good, goodRelease, control.Deployment{TurnTimeout: 10 * time.Second})
 					if err := s.wait(d); (err == nil) != works {
 						s.errorf("deploy returns %v", err)
 					}
@@ -151,7 +152,7 @@ func TestHangingReleaseStopsAtTheFirstHost(t *testing.T) {
 		simulateThreeHosts(t, patience.String(), func(s *simSite) {
 			s.startVisits(patience, "/page", "/api/")
 			time.Sleep(10 * time.Second)
-			all := s.deployAll(hangingAPI, Deployment{Grace: time.Millisecond})
+			all := s.deployAll(hangingAPI, control.Deployment{Grace: time.Millisecond})
 			err := s.wait(all...)
 			s.wantRuns(1, all...)
 			s.wantError(err, "is bad: deploy the previous version")
@@ -174,8 +175,8 @@ func TestEndOfAHangDoesNotClearARelease(t *testing.T) {
 			}
 		})
 		time.Sleep(10 * time.Second)
-		s.must(s.wait(s.deploy(first, hangingAPI, Deployment{})))
-		next := s.deploy(s.members[1], hangingAPI, Deployment{})
+		s.must(s.wait(s.deploy(first, hangingAPI, control.Deployment{})))
+		next := s.deploy(s.members[1], hangingAPI, control.Deployment{})
 		s.wantError(s.wait(next), "www1 is bad")
 		s.wantRuns(0, next)
 	})
@@ -196,11 +197,11 @@ func TestSuspicionDoesNotDelayTheRepairOfABadRelease(t *testing.T) {
 		s.startVisits(0, "/api/")
 		time.Sleep(10 * time.Second)
 		visitCart()
-		s.must(s.wait(s.deploy(suspect, brokenCart, Deployment{Version: "v2"})))
+		s.must(s.wait(s.deploy(suspect, brokenCart, control.Deployment{Version: "v2"})))
 		visitCart()
-		s.wantError(s.wait(s.deploy(bad, brokenAPI, Deployment{Version: "v3", Force: true, AwaitVerdict: true})), "/api/")
+		s.wantError(s.wait(s.deploy(bad, brokenAPI, control.Deployment{Version: "v3", Force: true, AwaitVerdict: true})), "/api/")
 		began := time.Now()
-		s.must(s.wait(s.deploy(bad, goodRelease, Deployment{Version: "v1"})))
+		s.must(s.wait(s.deploy(bad, goodRelease, control.Deployment{Version: "v1"})))
 		if time.Since(began) > 20*time.Second {
 			s.errorf("the rollback took %v", time.Since(began))
 		}
@@ -224,11 +225,11 @@ func TestSlowRequestsDoNotStopARelease(t *testing.T) {
 			})
 		}
 		time.Sleep(15 * time.Second)
-		s.must(s.wait(s.deploy(s.members[0], goodRelease, Deployment{})))
+		s.must(s.wait(s.deploy(s.members[0], goodRelease, control.Deployment{})))
 		for range 12 {
 			s.tasks.Go(func() { s.visitor.get(s.fronts[0], "/page?wait=8s") })
 		}
-		next := s.deploy(s.members[1], goodRelease, Deployment{})
+		next := s.deploy(s.members[1], goodRelease, control.Deployment{})
 		s.must(s.wait(next))
 		if strings.Contains(next.output.String(), "failing") {
 			s.errorf("deploy reports:\n%s", next.output.String())
@@ -255,7 +256,7 @@ func TestLastResortsTakeTurns(t *testing.T) {
 					s.errorf("%v is not the only host that is out", h)
 				}
 			}
-			s.must(s.wait(s.deployAll(goodRelease, Deployment{})...))
+			s.must(s.wait(s.deployAll(goodRelease, control.Deployment{})...))
 			if visits.failed.Load() > 0 {
 				s.errorf("%d requests failed", visits.failed.Load())
 			}
@@ -273,7 +274,7 @@ func TestFarmThatServesNothingIsRepairedAtOnce(t *testing.T) {
 			s.setAllApps(r)
 			time.Sleep(15 * time.Second)
 			began := time.Now()
-			s.must(s.wait(s.deployAll(goodRelease, Deployment{})...))
+			s.must(s.wait(s.deployAll(goodRelease, control.Deployment{})...))
 			if time.Since(began) > 20*time.Second {
 				s.errorf("the repair takes %v", time.Since(began))
 			}
@@ -289,7 +290,7 @@ func TestOutageDuringARolloutDoesNotEndTheTurns(t *testing.T) {
 			s.setAllApps(deadRelease)
 			time.Sleep(time.Minute)
 		}
-		all := s.deployAll(goodRelease, Deployment{Grace: time.Millisecond})
+		all := s.deployAll(goodRelease, control.Deployment{Grace: time.Millisecond})
 		time.Sleep(30 * time.Second)
 		s.wantRuns(1, all...)
 	})
@@ -309,7 +310,7 @@ func TestPagesThatStayOnOneMemberBlockNoRelease(t *testing.T) {
 		s.startVisits(0, "/api/old?fail=true&")
 		time.Sleep(10 * time.Second)
 		for _, version := range []string{"v1", "v2"} {
-			s.must(s.wait(s.deployAll(goodRelease, Deployment{Version: version})...))
+			s.must(s.wait(s.deployAll(goodRelease, control.Deployment{Version: version})...))
 		}
 	})
 }
@@ -319,12 +320,12 @@ func TestHostWithTheFailingReleaseMayRollBack(t *testing.T) {
 	simulateSite(t, siteLayout{fronts: 1, members: 3, check: true}, func(s *simSite) {
 		s.startTraffic(s.fronts[0], "/api/")
 		for _, h := range s.members[:2] {
-			s.must(s.wait(s.deploy(h, goodRelease, Deployment{Version: "v2", Grace: time.Millisecond})))
+			s.must(s.wait(s.deploy(h, goodRelease, control.Deployment{Version: "v2", Grace: time.Millisecond})))
 		}
 		s.members[1].app.set(brokenAPI)
 		time.Sleep(10 * time.Second)
-		s.wantError(s.wait(s.deploy(s.members[2], goodRelease, Deployment{Version: "v2"})), "www2 is bad")
-		s.must(s.wait(s.deploy(s.members[0], goodRelease, Deployment{Version: "v1"})))
+		s.wantError(s.wait(s.deploy(s.members[2], goodRelease, control.Deployment{Version: "v2"})), "www2 is bad")
+		s.must(s.wait(s.deploy(s.members[0], goodRelease, control.Deployment{Version: "v1"})))
 	})
 }
 
@@ -338,11 +339,11 @@ func TestUndecidedHostLetsTheRollbackPass(t *testing.T) {
 			}
 		}
 		visitBoth()
-		s.must(s.wait(s.deploy(s.members[0], brokenAPI, Deployment{})))
+		s.must(s.wait(s.deploy(s.members[0], brokenAPI, control.Deployment{})))
 		visitBoth()
-		ahead := s.deploy(s.members[1], goodRelease, Deployment{})
+		ahead := s.deploy(s.members[1], goodRelease, control.Deployment{})
 		time.Sleep(2 * time.Second)
-		rollback := s.deploy(s.members[0], goodRelease, Deployment{})
+		rollback := s.deploy(s.members[0], goodRelease, control.Deployment{})
 		s.waitFor(18*time.Second, "the rollback", rollback.ran.Load)
 		s.wantRuns(0, ahead)
 		s.must(s.wait(ahead, rollback))
@@ -353,7 +354,7 @@ func TestUndecidedHostLetsTheRollbackPass(t *testing.T) {
 func TestDeployWarnsOfAFarmWithoutASpareMember(t *testing.T) {
 	for members, want := range map[int]int{1: 1, 2: 1, 3: 0} {
 		simulateSite(t, siteLayout{identical: true, members: members}, func(s *simSite) {
-			d := s.deploy(s.members[0], goodRelease, Deployment{Force: members == 1, Grace: time.Millisecond})
+			d := s.deploy(s.members[0], goodRelease, control.Deployment{Force: members == 1, Grace: time.Millisecond})
 			s.must(s.wait(d))
 			if strings.Count(d.output.String(), "no spare member") != want {
 				s.errorf("%d members: deploy reports:\n%s", members, d.output.String())

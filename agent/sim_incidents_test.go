@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"backhand/agent/control"
 	"backhand/gossip/gossiptest/lab"
 )
 
@@ -223,7 +224,7 @@ func (in incident) begin(s *notifiedSite) (end func()) {
 	case "host":
 		s.members[1].app.set(in.fault)
 	case "release": // it fails once it has reached all hosts
-		s.must(s.wait(s.deployAll(goodRelease, Deployment{Version: "v2", InPlace: true})...))
+		s.must(s.wait(s.deployAll(goodRelease, control.Deployment{Version: "v2", InPlace: true})...))
 		time.Sleep(5 * time.Second)
 		s.setAllApps(in.fault)
 	case "overload":
@@ -270,7 +271,7 @@ func TestRoutineSendsNothing(t *testing.T) {
 			}{
 				{"crawl", during(&crawls)},
 				{"scanner", during(&scans)},
-				{"deployment", func() { c.must(s.wait(s.deployAll(goodRelease, Deployment{InPlace: in.hosts == 1})...)) }},
+				{"deployment", func() { c.must(s.wait(s.deployAll(goodRelease, control.Deployment{InPlace: in.hosts == 1})...)) }},
 				{"backup that locks the tables", func() {
 					s.setAllApps(hangingPages)
 					time.Sleep(30 * time.Second)

@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"backhand/agent/control"
 	"backhand/agent/internal/dns01/dnstest"
 	"backhand/agent/internal/hostnet/hostnettest"
 	"backhand/gossip/finding"
@@ -300,7 +301,7 @@ func TestSimulatedWeekIsQuiet(t *testing.T) {
 			for i := range days * operationsPerDay {
 				switch h := pickOne(random, s.members...); i % operationsPerDay {
 				case 0:
-					c.must(s.wait(s.deployAll(goodRelease, Deployment{})...))
+					c.must(s.wait(s.deployAll(goodRelease, control.Deployment{})...))
 				case 1:
 					c.must(h.command("drain", h))
 					time.Sleep(90 * time.Second)

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"backhand/agent/control"
 	"backhand/gossip/node"
 )
 
@@ -61,7 +62,7 @@ func TestReleaseIsTriedOnAHostThatIsStillBuilding(t *testing.T) {
 		}
 		s.members[0].startJob()
 		time.Sleep(10 * time.Second)
-		_, err := s.deployAndWait(s.members[0], brokenAPI, Deployment{})
+		_, err := s.deployAndWait(s.members[0], brokenAPI, control.Deployment{})
 		s.wantError(err, "requests for POST /api/")
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"backhand/agent/control"
 	"backhand/agent/internal/sharedip"
 	"backhand/gossip/node"
 )
@@ -23,7 +24,7 @@ func sharingLayout(fronts, members int) siteLayout {
 
 // reportAddresses sends one report of the host's address manager.
 func (h *simHost) reportAddresses(r sharedip.Report) (view sharedip.ClusterView) {
-	_ = h.client().call(h.machine().ctx, http.MethodPost, "/addresses", r, &view) // the host may be down
+	_ = h.client().Call(h.machine().ctx, http.MethodPost, "/addresses", r, &view) // the host may be down
 	return view
 }
 
@@ -46,9 +47,9 @@ func TestLastFrontIsDrainedOnlyByForce(t *testing.T) {
 			s.errorf("with one front in service, the status is %q", v.Text)
 		}
 		first.stop()
-		_, err := last.client().Command(s.ctx, Command{Do: "drain", Force: true, OnlyIfSole: true})
+		_, err := last.client().Command(s.ctx, control.Command{Do: "drain", Force: true, OnlyIfSole: true})
 		s.wantError(err, "last front")
-		_, err = last.client().Command(s.ctx, Command{Do: "drain", Force: true})
+		_, err = last.client().Command(s.ctx, control.Command{Do: "drain", Force: true})
 		s.must(err)
 		time.Sleep(2 * time.Second)
 		for _, h := range []*simHost{last, s.members[0]} {
@@ -103,7 +104,7 @@ func TestAddressOfAnotherClusterIsTakenOnlyOnRequest(t *testing.T) {
 
 // askForReboot returns why the host must wait, or "" once it is drained.
 func (h *simHost) askForReboot() string {
-	s, err := h.client().Command(h.cluster.ctx, Command{Do: "drain", ForReboot: true, Force: true, OnlyIfSole: true})
+	s, err := h.client().Command(h.cluster.ctx, control.Command{Do: "drain", ForReboot: true, Force: true, OnlyIfSole: true})
 	if err != nil {
 		return err.Error()
 	}

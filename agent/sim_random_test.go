@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"backhand/agent/control"
 	"backhand/agent/internal/hostnet/hostnettest"
 	"backhand/gossip/finding"
 )
@@ -115,7 +116,7 @@ func (r *randomCluster) deployEverywhere() {
 	if r.hasFaults {
 		release = pickOne(r.rand, goodRelease, goodRelease, goodRelease, deadRelease, hangingRelease, brokenAPI, hangingAPI)
 	}
-	d := Deployment{MaxOut: pickOne(r.rand, 1, 1, 2), Grace: pickOne(r.rand, time.Second, 5*time.Second, 12*time.Second)}
+	d := control.Deployment{MaxOut: pickOne(r.rand, 1, 1, 2), Grace: pickOne(r.rand, time.Second, 5*time.Second, 12*time.Second)}
 	d.AwaitVerdict = true
 	r.beginRollout(d.MaxOut)
 	for _, h := range r.running(r.members) {
@@ -159,7 +160,7 @@ func (r *randomCluster) ban() {
 	r.withAgent(r.fronts[:1], func(h *simHost) {
 		status := pickOne(r.rand, "403", "403", "200")
 		r.decide(&r.bannedStatus, status, func() error {
-			_, err := h.client().Ban(r.ctx, BanCommand{Address: "203.0.113.2", Forever: true, Unban: status == "200"})
+			_, err := h.client().Ban(r.ctx, control.BanCommand{Address: "203.0.113.2", Forever: true, Unban: status == "200"})
 			r.logf("%v: ban or unban, for the status %s: error %v", h, status, err)
 			return err
 		})
@@ -304,7 +305,7 @@ func (r *randomCluster) repair() {
 	r.beginRollout(1)
 	var all []*simDeploy
 	for _, h := range members {
-		all = append(all, r.deploy(h, goodRelease, Deployment{Grace: time.Millisecond, AwaitVerdict: true}))
+		all = append(all, r.deploy(h, goodRelease, control.Deployment{Grace: time.Millisecond, AwaitVerdict: true}))
 	}
 	r.must(r.wait(all...))
 	for _, front := range r.running(r.fronts) {

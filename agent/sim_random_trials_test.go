@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"backhand/agent/control"
 	"backhand/agent/internal/deploy/rollout"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/pace"
@@ -190,7 +191,7 @@ func (site trialSite) checkService(s *simSite, bad *simHost, lostPages *atomic.I
 
 // rollOut starts the commands. If they run in series, it stops at the first that fails.
 func (site trialSite) rollOut(s *simSite, r release, version string) (all []*simDeploy) {
-	options := Deployment{Version: version, InPlace: site.inPlace, Force: len(s.members) == 1, AwaitVerdict: true}
+	options := control.Deployment{Version: version, InPlace: site.inPlace, Force: len(s.members) == 1, AwaitVerdict: true}
 	for _, h := range s.members {
 		d := s.deploy(h, r, options)
 		all = append(all, d)

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"backhand/agent/control"
 	"backhand/gossip/gossiptest/lab"
 )
 
@@ -20,7 +21,7 @@ type simCrawl struct {
 }
 
 // simulateCrawls runs a test, which deploys a release, in each kind of crawl.
-func simulateCrawls(t *testing.T, test func(*simSite, Deployment)) {
+func simulateCrawls(t *testing.T, test func(*simSite, control.Deployment)) {
 	for _, hosts := range []int{1, 3} {
 		for _, patience := range []time.Duration{5 * time.Second, time.Minute} {
 			for _, isLate := range []bool{false, true} {
@@ -28,7 +29,7 @@ func simulateCrawls(t *testing.T, test func(*simSite, Deployment)) {
 				t.Run(fmt.Sprintf("%d,%v,late=%t", hosts, patience, isLate), func(t *testing.T) {
 					simulateCheckedSite(t, hosts, healthPage+"check_pages = ['/page?work=400ms', '/api/']\n", func(s *simSite) {
 						crawl.prepare(s)
-						test(s, Deployment{AwaitVerdict: true, InPlace: hosts == 1})
+						test(s, control.Deployment{AwaitVerdict: true, InPlace: hosts == 1})
 					})
 				})
 			}
@@ -63,7 +64,7 @@ func (c simCrawl) prepare(s *simSite) {
 //ci:slow
 func TestCrawlCondemnsNoGoodRelease(t *testing.T) {
 	lab.Long(t)
-	simulateCrawls(t, func(s *simSite, d Deployment) {
+	simulateCrawls(t, func(s *simSite, d control.Deployment) {
 		s.must(s.wait(s.deployAll(goodRelease, d)...))
 	})
 }
@@ -71,7 +72,7 @@ func TestCrawlCondemnsNoGoodRelease(t *testing.T) {
 //ci:slow
 func TestCrawlHidesNoHangOfACheckedPage(t *testing.T) {
 	lab.Long(t)
-	simulateCrawls(t, func(s *simSite, d Deployment) {
+	simulateCrawls(t, func(s *simSite, d control.Deployment) {
 		all := s.deployAll(hangingAPI, d)
 		s.wantError(s.wait(all...), "is bad")
 		s.wantRuns(1, all...)

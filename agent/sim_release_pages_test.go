@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"backhand/agent/control"
 	"backhand/agent/internal/deploy/rollout"
 	"backhand/agent/internal/hostnet/hostnettest"
 	"backhand/gossip/finding"
@@ -42,12 +43,12 @@ func (c *simCluster) startCheckedHosts(hosts int, route, serve string) *simSite 
 const healthPage = "check = '/health'\n"
 
 var (
-	drained = Deployment{AwaitVerdict: true, HealthTimeout: 2 * time.Minute}
-	inPlace = Deployment{AwaitVerdict: true, HealthTimeout: 2 * time.Minute, InPlace: true}
+	drained = control.Deployment{AwaitVerdict: true, HealthTimeout: 2 * time.Minute}
+	inPlace = control.Deployment{AwaitVerdict: true, HealthTimeout: 2 * time.Minute, InPlace: true}
 )
 
 // runCommand deploys with a command of the test's own.
-func (h *simHost) runCommand(d Deployment, command func() error) error {
+func (h *simHost) runCommand(d control.Deployment, command func() error) error {
 	d.Run = func(context.Context) error { return command() }
 	d.Report = func(line string) { h.cluster.logf("%v: deploy: %s", h, line) }
 	ctx, cancel := context.WithTimeout(h.machine().ctx, 5*time.Minute)
@@ -352,7 +353,7 @@ func TestDrainWaitsOnlyForEarlierRequests(t *testing.T) {
 		s.repeat(time.Second, func() { s.tasks.Go(func() { v.request("GET /poll?wait=20s", "*/*") }) })
 		s.tasks.Go(func() { v.load("/export?wait=45s"); hasEnded.Store(true) })
 		time.Sleep(time.Second)
-		s.must(s.members[0].runCommand(Deployment{Force: true, DrainTimeout: time.Minute}, func() error {
+		s.must(s.members[0].runCommand(control.Deployment{Force: true, DrainTimeout: time.Minute}, func() error {
 			if !hasEnded.Load() {
 				return errors.New("an earlier request is in flight")
 			}
@@ -366,7 +367,7 @@ func TestFailedHostServesWhileNoOtherDoes(t *testing.T) {
 	t.Parallel()
 	fail := func() error { return errors.New("exit status 1") }
 	simulateCheckedSite(t, 1, healthPage, func(s *simSite) {
-		s.wantError(s.members[0].runCommand(Deployment{Force: true}, fail), "this host is in service")
+		s.wantError(s.members[0].runCommand(control.Deployment{Force: true}, fail), "this host is in service")
 		s.must(s.wait(s.deploy(s.members[0], goodRelease, drained)))
 	})
 	simulateCheckedSite(t, 2, healthPage, func(s *simSite) {
@@ -587,7 +588,7 @@ func TestOldBrokenPageKeepsNoBadReleaseInService(t *testing.T) {
 						return
 					}
 				}
-				s.must(s.wait(s.deploy(h, goodRelease, Deployment{TurnTimeout: 10 * time.Second})))
+				s.must(s.wait(s.deploy(h, goodRelease, control.Deployment{TurnTimeout: 10 * time.Second})))
 			})
 		})
 	}

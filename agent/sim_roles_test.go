@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"backhand/agent/control"
 	"backhand/agent/internal/deploy/rollout"
 	"backhand/agent/internal/sharedip"
 	"backhand/gossip/gossiptest/lab"
@@ -33,14 +34,14 @@ func TestDeploymentTakesOutOnlyTheWebServer(t *testing.T) {
 		h := s.members[0]
 		s.startTraffic(h, "/")
 		for _, r := range []release{goodRelease, deadRelease} {
-			d := s.deploy(h, r, Deployment{Grace: time.Second, HealthTimeout: 5 * time.Second})
+			d := s.deploy(h, r, control.Deployment{Grace: time.Second, HealthTimeout: 5 * time.Second})
 			s.waitFor(time.Minute, "the end of deploy", func() bool { return !h.attractsClients() || d.ended.Load() })
 			if !h.attractsClients() || s.failures.Load() > 0 {
 				t.Fatalf("the load balancer fails in the step %v", h.step())
 			}
 		}
 		s.must(h.command("drain", h))
-		d := s.deploy(h, goodRelease, Deployment{})
+		d := s.deploy(h, goodRelease, control.Deployment{})
 		s.waitFor(time.Minute, "the end of deploy", func() bool { return h.attractsClients() || d.ended.Load() })
 		if h.attractsClients() {
 			s.errorf("the drained host is ready in the step %v", h.step())
@@ -54,7 +55,7 @@ func TestDeploymentTakesOutOnlyTheWebServer(t *testing.T) {
 func TestDeploymentFailsReadinessOfAHostThatCannotForward(t *testing.T) {
 	for _, l := range []siteLayout{{members: 2}, {members: 2, identical: true, chain: "chain = ['off']\n"}} {
 		simulateSite(t, l, func(s *simSite) {
-			d := s.deploy(s.members[0], goodRelease, Deployment{})
+			d := s.deploy(s.members[0], goodRelease, control.Deployment{})
 			d.host.waitForStep(rollout.Draining)
 			if d.host.attractsClients() {
 				s.errorf("%+v: the host is ready", l)
@@ -84,13 +85,13 @@ func TestCommandsNameTheRoutesThatStayLocal(t *testing.T) {
 		} {
 			h.reload(routes + serveWeb("http://127.0.0.1:8080"))
 			h.get("/a")
-			d := s.deploy(h, goodRelease, Deployment{})
+			d := s.deploy(h, goodRelease, control.Deployment{})
 			time.Sleep(50 * time.Millisecond)
 			reports := []string{d.output.String()}
 			d.interrupt()
 			time.Sleep(3 * time.Second)
 			for _, from := range s.members {
-				standing, err := from.client().Command(s.ctx, Command{Node: h.name, Do: "drain"})
+				standing, err := from.client().Command(s.ctx, control.Command{Node: h.name, Do: "drain"})
 				s.must(err)
 				reports = append(reports, fmt.Sprint(standing.Warnings))
 			}
@@ -144,11 +145,11 @@ func testExampleRoutes(s *simSite, routes string) {
 	h, visits := s.members[0], s.startVisits(0, "/", "/a.css", "/cgi-bin/a")
 	s.must(h.command("drain", h))
 	s.waitFor(5*time.Second, "an idle web server", func() bool {
-		standing, err := h.client().Command(s.ctx, Command{})
+		standing, err := h.client().Command(s.ctx, control.Command{})
 		return err == nil && standing.Arrivals == 0 && (standing.Clients > 0) == s.layout.identical
 	})
 	s.must(h.command("undrain", h))
-	s.must(s.wait(s.deployAll(goodRelease, Deployment{Grace: time.Second})...))
+	s.must(s.wait(s.deployAll(goodRelease, control.Deployment{Grace: time.Second})...))
 	s.must(h.app.server.Close())
 	time.Sleep(15 * time.Second)
 	if visits.failed.Load() > 0 || visits.served.Load() == 0 {

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"backhand/agent/control"
 	"backhand/gossip/gossiptest/lab"
 )
 
@@ -35,7 +36,7 @@ func TestRandomRollouts(t *testing.T) {
 				version = ""
 			}
 			began := time.Now()
-			err := s.wait(s.deployAll(r, Deployment{Version: version, AwaitVerdict: true})...)
+			err := s.wait(s.deployAll(r, control.Deployment{Version: version, AwaitVerdict: true})...)
 			return time.Since(began), err
 		}
 		usual, err := rollOut(goodRelease, "v1")

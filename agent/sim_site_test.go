@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"backhand/agent/control"
 	"backhand/agent/internal/component/componenttest"
 	"backhand/agent/internal/deploy/rollout"
 	"backhand/gossip/pace"
@@ -382,7 +383,7 @@ const (
 
 // deploy starts to deploy a release. The zero values in d stand for the command's defaults, except
 // for a shorter health timeout.
-func (s *simSite) deploy(h *simHost, r release, d Deployment) *simDeploy {
+func (s *simSite) deploy(h *simHost, r release, d control.Deployment) *simDeploy {
 	s.logf("%v: deploy %s, max-out %d, force %v", h, r, max(d.MaxOut, 1), d.Force)
 	ctx, cancel := context.WithCancel(h.machine().ctx)
 	cmd, client := &simDeploy{host: h, interrupt: cancel}, h.client()
@@ -423,7 +424,7 @@ func (s *simSite) deploy(h *simHost, r release, d Deployment) *simDeploy {
 	return cmd
 }
 
-func (s *simSite) deployAll(r release, d Deployment) (all []*simDeploy) {
+func (s *simSite) deployAll(r release, d control.Deployment) (all []*simDeploy) {
 	for _, h := range s.members {
 		all = append(all, s.deploy(h, r, d))
 	}
@@ -463,7 +464,7 @@ func (h *simHost) waitForStep(step rollout.Step) {
 
 // command runs drain or undrain on h for the target.
 func (h *simHost) command(action string, target *simHost) error {
-	_, err := h.client().Command(h.machine().ctx, Command{Node: target.name, Do: action})
+	_, err := h.client().Command(h.machine().ctx, control.Command{Node: target.name, Do: action})
 	h.cluster.logf("%v: %s %v: error %v", h, action, target, err)
 	return err
 }
@@ -506,7 +507,7 @@ func (h *simHost) addShopHost(name string) { h.reload(withShopHost(h.settings, n
 
 // splitShop sends all clients of the shop to one farm.
 func (h *simHost) splitShop(farm string) error {
-	cmd := SplitCommand{Shares: map[string]string{"blue": "blue=100 green=0", "green": "blue=0 green=100"}[farm]}
+	cmd := control.SplitCommand{Shares: map[string]string{"blue": "blue=100 green=0", "green": "blue=0 green=100"}[farm]}
 	for _, r := range h.agent.config.Load().Route {
 		if r.Split != nil {
 			cmd.Route = r.Label()

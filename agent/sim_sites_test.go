@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"backhand/agent/filecheck"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/pace"
 )
@@ -134,7 +135,7 @@ func TestUndefinedFarmIsAWarningOnlyOnASingleHost(t *testing.T) {
 			h.writeConfig()
 			cfg, err := h.loadConfig()
 			s.must(err)
-			if got := fmt.Sprint(h.client().RouteWarnings(s.ctx, cfg)); strings.Contains(got, "add a [[serve]]") != (hosts == 1) {
+			if got := fmt.Sprint(filecheck.Warnings(s.ctx, h.client(), cfg)); strings.Contains(got, "add a [[serve]]") != (hosts == 1) {
 				s.errorf("%d hosts: got %s", hosts, got)
 			}
 		})

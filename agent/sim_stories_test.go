@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"backhand/agent/control"
 	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
@@ -339,7 +340,7 @@ func (s *storySite) applyChange(st story) (said string) {
 	}
 	s.beforeInstall = change
 	for _, h := range s.members {
-		output, err := s.deployAndWait(h, goodRelease, Deployment{Version: "v2", InPlace: len(s.members) == 1})
+		output, err := s.deployAndWait(h, goodRelease, control.Deployment{Version: "v2", InPlace: len(s.members) == 1})
 		said = fmt.Sprint(output, err)
 		if err != nil || !st.rolls {
 			break

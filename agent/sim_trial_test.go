@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"backhand/agent/control"
 	"backhand/agent/internal/deploy"
 	"backhand/agent/internal/deploy/rollout"
 	"backhand/gossip/finding"
@@ -23,7 +24,7 @@ import (
 var threeHosts = siteLayout{identical: true, members: 3, check: true}
 
 // deployAndWait deploys on one host, and returns the command's output and error.
-func (s *simSite) deployAndWait(h *simHost, r release, d Deployment) (string, error) {
+func (s *simSite) deployAndWait(h *simHost, r release, d control.Deployment) (string, error) {
 	s.t.Helper()
 	d.AwaitVerdict = true
 	cmd := s.deploy(h, r, d)
@@ -40,7 +41,7 @@ func (s *simSite) wantText(got, want string) {
 
 //ci:slow
 func TestVerdictOnTheOnlyHost(t *testing.T) {
-	for _, d := range []Deployment{{Force: true}, {InPlace: true}} {
+	for _, d := range []control.Deployment{{Force: true}, {InPlace: true}} {
 		simulateSite(t, siteLayout{identical: true, members: 1, check: true, frontSettings: "hold = '30s'\n"}, func(s *simSite) {
 			h := s.members[0]
 			output, err := s.deployAndWait(h, goodRelease, d)
@@ -54,7 +55,7 @@ func TestVerdictOnTheOnlyHost(t *testing.T) {
 			time.Sleep(10 * time.Second)
 			s.wantServedBy(h, h)
 
-			output, err = s.deployAndWait(h, goodRelease, Deployment{InPlace: d.InPlace})
+			output, err = s.deployAndWait(h, goodRelease, control.Deployment{InPlace: d.InPlace})
 			s.must(err)
 			s.wantText(output, "the release is good")
 			h.wantFinding(finding.Deployment.Name, "")
@@ -68,7 +69,7 @@ func TestBadReleaseIsOutOnlyWhileAnotherServes(t *testing.T) {
 	simulateLayouts(t, "two", twoMembers, func(s *simSite) {
 		bad, other := s.members[0], s.members[1]
 		s.startTraffic(s.fronts[0], "/", "/api/")
-		_, err := s.deployAndWait(bad, brokenAPI, Deployment{Version: "v2"})
+		_, err := s.deployAndWait(bad, brokenAPI, control.Deployment{Version: "v2"})
 		s.wantError(err, "the release is bad")
 		time.Sleep(time.Second)
 		s.failures.Store(0)
@@ -96,13 +97,13 @@ func TestLastHostIsJudgedAndRollbackGoesInAnyOrder(t *testing.T) {
 	simulateSite(t, threeHosts, func(s *simSite) {
 		s.startTraffic(s.members[0], "/", "/api/")
 		for _, h := range s.members[:2] {
-			_, err := s.deployAndWait(h, goodRelease, Deployment{Version: "v2"})
+			_, err := s.deployAndWait(h, goodRelease, control.Deployment{Version: "v2"})
 			s.must(err)
 		}
-		_, err := s.deployAndWait(s.members[2], brokenAPI, Deployment{Version: "v2"})
+		_, err := s.deployAndWait(s.members[2], brokenAPI, control.Deployment{Version: "v2"})
 		s.wantError(err, "the release is bad")
 		for _, h := range s.members {
-			_, err := s.deployAndWait(h, goodRelease, Deployment{Version: "v1"})
+			_, err := s.deployAndWait(h, goodRelease, control.Deployment{Version: "v1"})
 			s.must(err)
 		}
 	})
@@ -135,11 +136,11 @@ func TestDeploymentMovesNoSession(t *testing.T) {
 	l.chain = stickyChain
 	simulateSite(t, l, func(s *simSite) {
 		moves := s.startUsers(9)
-		s.must(s.wait(s.deployAll(goodRelease, Deployment{Version: "v2", InPlace: true, AwaitVerdict: true})...))
+		s.must(s.wait(s.deployAll(goodRelease, control.Deployment{Version: "v2", InPlace: true, AwaitVerdict: true})...))
 		if moves.Load() > 0 {
 			s.errorf("in place, sessions moved %d times", moves.Load())
 		}
-		s.must(s.wait(s.deployAll(goodRelease, Deployment{Version: "v3", AwaitVerdict: true})...))
+		s.must(s.wait(s.deployAll(goodRelease, control.Deployment{Version: "v3", AwaitVerdict: true})...))
 		if moves.Load() > 0 {
 			s.errorf("in a rolling deployment, sessions moved %d times", moves.Load())
 		}
@@ -156,19 +157,19 @@ func TestFailureInPlaceLeavesTheHostInService(t *testing.T) {
 				s.errorf("the host is drained")
 			}
 		})
-		cmd := s.deploy(h, goodRelease, Deployment{InPlace: true})
+		cmd := s.deploy(h, goodRelease, control.Deployment{InPlace: true})
 		h.waitForStep(rollout.Running)
-		waiting := s.deploy(s.members[1], goodRelease, Deployment{InPlace: true})
+		waiting := s.deploy(s.members[1], goodRelease, control.Deployment{InPlace: true})
 		time.Sleep(time.Second)
 		cmd.interrupt()
 		s.wantError(s.wait(waiting), "failed on www1")
 		s.wantServedBy(s.members[1], h)
 
-		_, err := s.deployAndWait(h, brokenCheck, Deployment{InPlace: true})
+		_, err := s.deployAndWait(h, brokenCheck, control.Deployment{InPlace: true})
 		s.wantError(err, "was not drained")
-		_, err = s.deployAndWait(s.members[1], brokenCheck, Deployment{InPlace: true, HealthTimeout: time.Hour})
+		_, err = s.deployAndWait(s.members[1], brokenCheck, control.Deployment{InPlace: true, HealthTimeout: time.Hour})
 		s.wantError(err, "the release on www1 is bad")
-		s.must(s.wait(s.deployAll(goodRelease, Deployment{InPlace: true})...))
+		s.must(s.wait(s.deployAll(goodRelease, control.Deployment{InPlace: true})...))
 	})
 }
 
@@ -188,7 +189,7 @@ func TestOnlyIdleEventStreamsDoNotDelayADeployment(t *testing.T) {
 				for lines := bufio.NewScanner(res.Body); lines.Scan(); {
 				}
 			})
-			d := s.deploy(s.members[0], goodRelease, Deployment{Force: true})
+			d := s.deploy(s.members[0], goodRelease, control.Deployment{Force: true})
 			time.Sleep(eventStreamTime / 2)
 			if d.ran.Load() == isAwaited {
 				s.errorf("the command has run: %v", d.ran.Load())
@@ -202,12 +203,12 @@ func TestOnlyIdleEventStreamsDoNotDelayADeployment(t *testing.T) {
 func TestMixedReleasesAreAFindingOutsideDeployments(t *testing.T) {
 	lab.Long(t)
 	simulateSite(t, threeHosts, func(s *simSite) {
-		install := func(h *simHost, d Deployment) { s.must(s.wait(s.deploy(h, goodRelease, d))) }
+		install := func(h *simHost, d control.Deployment) { s.must(s.wait(s.deploy(h, goodRelease, d))) }
 		observer := s.members[0]
-		install(s.members[0], Deployment{Version: "v1"})
+		install(s.members[0], control.Deployment{Version: "v1"})
 		time.Sleep(2 * deploy.MixedReleasesDelay) // the others have no version
-		install(s.members[1], Deployment{Version: "v2"})
-		slow := s.deploy(s.members[2], goodRelease, Deployment{Version: "v2", Grace: 2 * deploy.MixedReleasesDelay})
+		install(s.members[1], control.Deployment{Version: "v2"})
+		slow := s.deploy(s.members[2], goodRelease, control.Deployment{Version: "v2", Grace: 2 * deploy.MixedReleasesDelay})
 		for !slow.ended.Load() {
 			if text := observer.findings(finding.MixedReleases.Name); text != "" {
 				s.t.Fatal(text)
@@ -228,8 +229,8 @@ func TestTrialResumesAfterAnAbortedDeployment(t *testing.T) {
 	simulateSite(t, siteLayout{identical: true, members: 2, check: true}, func(s *simSite) {
 		h, other := s.members[0], s.members[1]
 		s.must(other.command("drain", other))
-		s.must(s.wait(s.deploy(h, goodRelease, Deployment{InPlace: true, MaxOut: 2})))
-		_, err := s.deployAndWait(h, goodRelease, Deployment{TurnTimeout: 2 * time.Second})
+		s.must(s.wait(s.deploy(h, goodRelease, control.Deployment{InPlace: true, MaxOut: 2})))
+		_, err := s.deployAndWait(h, goodRelease, control.Deployment{TurnTimeout: 2 * time.Second})
 		s.wantError(err, "turn")
 		time.Sleep(time.Minute)
 		isPending := func(d rollout.Deployment) bool { return d.Verdict == rollout.Pending }
@@ -242,7 +243,7 @@ func TestTrialResumesAfterAnAbortedDeployment(t *testing.T) {
 //ci:slow
 func TestPendingVerdictShowsOnEveryHost(t *testing.T) {
 	simulateSite(t, threeHosts, func(s *simSite) {
-		cmd, other := s.deploy(s.members[0], goodRelease, Deployment{AwaitVerdict: true}), s.members[1]
+		cmd, other := s.deploy(s.members[0], goodRelease, control.Deployment{AwaitVerdict: true}), s.members[1]
 		s.waitFor(time.Minute, "the note", func() bool { return other.agent.View().Note != "" })
 		time.Sleep(3 * time.Second)
 		v := other.agent.View()
@@ -262,7 +263,7 @@ func TestOperatorEndsTheVerdictOfALongOutage(t *testing.T) {
 			s.startTraffic(h, "/", "/search")
 			time.Sleep(5 * time.Second)
 			s.beforeInstall = func(*simHost, release) { s.setOutage(brokenSearch) }
-			_, err := s.deployAndWait(h, goodRelease, Deployment{InPlace: members == 1})
+			_, err := s.deployAndWait(h, goodRelease, control.Deployment{InPlace: members == 1})
 			s.wantError(err, "requests for POST /search")
 			time.Sleep(time.Minute)
 			s.wantServedBy(h, h)
@@ -281,13 +282,13 @@ func TestHotfixIsJudgedAfterARestart(t *testing.T) {
 		s.startTraffic(h, "/", "/api/")
 		time.Sleep(5 * time.Second)
 		for range 2 {
-			_, err := s.deployAndWait(h, brokenAPI, Deployment{InPlace: true})
+			_, err := s.deployAndWait(h, brokenAPI, control.Deployment{InPlace: true})
 			s.wantError(err, "requests for POST /api/")
 			h.stop()
 			h.start()
 			time.Sleep(10 * time.Second)
 		}
-		output, err := s.deployAndWait(h, goodRelease, Deployment{InPlace: true})
+		output, err := s.deployAndWait(h, goodRelease, control.Deployment{InPlace: true})
 		s.must(err)
 		s.wantText(output, "the release is good")
 	})
@@ -302,7 +303,7 @@ func TestOperatorAcceptsAReleaseThatRefusesTheOldURLs(t *testing.T) {
 		s.startTraffic(s.members[0], "/", "/shop/a")
 		time.Sleep(5 * time.Second)
 		for i, h := range s.members {
-			_, err := s.deployAndWait(h, missingPages, Deployment{Version: "v2", Force: true})
+			_, err := s.deployAndWait(h, missingPages, control.Deployment{Version: "v2", Force: true})
 			if i == 0 || err != nil {
 				s.wantError(err, "no longer serves pages that worked (GET / of web: 404)")
 				// The operator checks those pages. A host that heard of the failure only after its
@@ -332,13 +333,13 @@ func TestRollbackWaitsWhileTheOtherHostsServeLess(t *testing.T) {
 		}
 		time.Sleep(5 * time.Second)
 		s.beforeInstall = func(h *simHost, _ release) { s.setOthers(h, brokenPages) }
-		_, err := s.deployAndWait(h, brokenAPI, Deployment{Version: "v2"})
+		_, err := s.deployAndWait(h, brokenAPI, control.Deployment{Version: "v2"})
 		s.wantError(err, "deploy a fix to one of them first")
 		s.beforeInstall = nil
-		rollback := s.deploy(h, goodRelease, Deployment{Version: "v3"})
+		rollback := s.deploy(h, goodRelease, control.Deployment{Version: "v3"})
 		h.wantFinding(finding.Deployment.Name, "the other members serve less")
 		time.Sleep(time.Minute)
 		s.wantRuns(0, rollback)
-		s.must(s.wait(rollback, s.deploy(s.members[1], goodRelease, Deployment{Version: "v3"})))
+		s.must(s.wait(rollback, s.deploy(s.members[1], goodRelease, control.Deployment{Version: "v3"})))
 	})
 }

@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"backhand/agent/control"
 	"backhand/agent/internal/hostnet/hostnettest"
 	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
@@ -232,7 +233,7 @@ func TestSimulatedVerdictOfRepeatedHangs(t *testing.T) {
 			time.Sleep(time.Minute)
 			s.fronts[0].wantVerdict(finding.LevelWell, "Healthy")
 		}
-		report, err := s.members[0].client().Errors(c.ctx, ErrorQuery{})
+		report, err := s.members[0].client().Errors(c.ctx, control.FailureQuery{})
 		if err != nil || len(report.Failures) == 0 || report.Failures[0].Class != "abandoned" {
 			t.Errorf("errors: got %+v, %v", report, err)
 		}
@@ -267,7 +268,7 @@ func TestSimulatedVerdictWhileStaticFilesWork(t *testing.T) {
 			s.setAllApps(goodRelease)
 			time.Sleep(110 * time.Second)
 			s.members[0].wantVerdict(finding.LevelWell, "Healthy")
-			top, err := s.entryHosts()[0].client().Top(c.ctx, TopQuery{})
+			top, err := s.entryHosts()[0].client().Top(c.ctx, control.TopQuery{})
 			if err != nil || top.Total.Timed != top.Total.Requests {
 				c.errorf("top took slow requests for streams: %+v, %v", top.Total, err)
 			}
@@ -302,7 +303,7 @@ func TestSimulatedVerdictOfOtherFaults(t *testing.T) {
 			}
 		},
 		"failed deployment": func(s *simSite, front *simHost) {
-			s.wantError(s.wait(s.deployAll(deadRelease, Deployment{})...), "the release is bad")
+			s.wantError(s.wait(s.deployAll(deadRelease, control.Deployment{})...), "the release is bad")
 			time.Sleep(time.Minute)
 			front.wantVerdict(finding.LevelLook, "deployment")
 			if events := front.agent.View().Events; strings.Count(fmt.Sprint(events), "ended without a turn") != 2 {
@@ -360,7 +361,7 @@ func TestSimulatedVerdictOfAHealthyCluster(t *testing.T) {
 			s.startCrowd(others)
 			s.repeat(time.Second, s.checkHealthy)
 			time.Sleep(40 * time.Second)
-			c.must(s.wait(s.deployAll(goodRelease, Deployment{})...))
+			c.must(s.wait(s.deployAll(goodRelease, control.Deployment{})...))
 			time.Sleep(10 * time.Second)
 			if n := results.failed.Load(); n > 0 {
 				c.errorf("%d visitors failed", n)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"backhand/agent/config"
+	"backhand/agent/internal/cluster/focus"
 	"backhand/gossip/node"
 	"backhand/proxy"
 )
@@ -208,7 +209,7 @@ func reload(t *testing.T, f *fixture) {
 func TestCookieMayNameAnyNode(t *testing.T) {
 	s := node.NewSnapshot(node.Parts{Live: node.NewLiveSet()})
 	for _, cookie := range []*proxy.Cookie{nil, new(proxy.Cookie)} {
-		if got := gossipFocus(&config.Config{Cookie: cookie}, s, node.ID{}).All; got != (cookie != nil) {
+		if got := focus.Select(&config.Config{Cookie: cookie}, s, node.ID{}).All; got != (cookie != nil) {
 			t.Errorf("with the cookie %p, Focus.All = %v", cookie, got)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"time"
 
+	"backhand/agent/control"
 	"backhand/gossip/node"
 )
 
@@ -30,9 +31,9 @@ func (a *Agent) agedNodes() []agedNode {
 
 // copySuccessorNodes makes further snapshots use the nodes of the new process. After an error, as
 // with a successor of an older version, the previous nodes apply.
-func (a *Agent) copySuccessorNodes(ctx context.Context, successor *Client) {
+func (a *Agent) copySuccessorNodes(ctx context.Context, successor *control.Client) {
 	var all []agedNode
-	if successor.call(ctx, http.MethodGet, "/nodes", nil, &all) != nil {
+	if successor.Call(ctx, http.MethodGet, "/nodes", nil, &all) != nil {
 		return
 	}
 	var nodes []*node.Node

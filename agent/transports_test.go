@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"backhand/agent/control"
 	"backhand/agent/internal/routedrift"
 	"backhand/gossip"
 	"backhand/gossip/finding"
@@ -162,10 +163,10 @@ func TestUnicastPeersOnRealSockets(t *testing.T) {
 		if got := fmt.Sprint(info.Findings); !strings.Contains(got, finding.RoutesDiffer.Name) || !strings.Contains(got, finding.AccessDiffers.Name) {
 			return fmt.Errorf("the findings are %s", got)
 		}
-		if r, err := a.client().Errors(t.Context(), ErrorQuery{Status: 403}); len(r.Failures) != 1 {
+		if r, err := a.client().Errors(t.Context(), control.FailureQuery{Status: 403}); len(r.Failures) != 1 {
 			return fmt.Errorf("the recent errors are %+v, %v", r, err)
 		}
-		_, err := a.client().Split(t.Context(), SplitCommand{Route: "/", Shares: "green=100"})
+		_, err := a.client().Split(t.Context(), control.SplitCommand{Route: "/", Shares: "green=100"})
 		if _, body := b.get("/"); !strings.HasPrefix(body, "green") {
 			return fmt.Errorf("the response after a split is %q, %v", body, err)
 		}

@@ -7,6 +7,7 @@ import (
 	"runtime"
 	"testing"
 
+	"backhand/agent/control"
 	"backhand/agent/internal/component"
 )
 
@@ -17,7 +18,7 @@ func TestUpgradeWaitsForAChangeInProgress(t *testing.T) {
 	requestUpgrade := func() error {
 		w := httptest.NewRecorder()
 		a.serveUpgrade(w, httptest.NewRequest(http.MethodPost, "/upgrade", nil))
-		return responseError(w.Result())
+		return control.ResponseError(w.Result())
 	}
 	for range 2 { // a failed upgrade must not block changes, or the next upgrade
 		endChange, err := a.blockUpgrades()

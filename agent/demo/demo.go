@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"backhand/agent"
+	"backhand/agent/control"
 	"backhand/gossip"
 	"backhand/gossip/node"
 	"backhand/gossip/wire"
@@ -126,7 +126,7 @@ func (c *cluster) stop() (err error) {
 // chooseTempDir returns the temporary directory, or /tmp if the paths of the agents' control
 // sockets would exceed the kernel's limit there, or if the printed commands would need quoting.
 func chooseTempDir() string {
-	const maxLen = 107 - len("/backhand-demo-4294967295/www1/"+agent.ControlSocket)
+	const maxLen = 107 - len("/backhand-demo-4294967295/www1/"+control.Socket)
 	dir, err := filepath.Abs(os.TempDir())
 	if err == nil && len(dir) <= maxLen && regexp.MustCompile(`^[\w/.-]+$`).MatchString(dir) {
 		return dir

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"backhand/agent"
+	"backhand/agent/control"
 	"backhand/candidacy"
 	"backhand/proxy"
 )
@@ -43,7 +43,7 @@ func (c *cluster) printChainSteps(ctx context.Context, h *host) {
 // byLogWindow drops h by chance, and the steps do not show its load. If there is none, because the
 // user has drained h or changed the chain, any seed will do.
 func (c *cluster) findSeed(ctx context.Context, h *host) uint64 {
-	client := agent.NewClient(c.stateDir(c.hosts[0]))
+	client := control.NewClient(c.stateDir(c.hosts[0]))
 	isHost := func(m candidacy.Mark) bool { return m.Name == h.name }
 	for seed := uint64(1); seed <= maxSeeds; seed++ {
 		e, err := client.Explain(ctx, proxy.Question{Host: hostIP(0), Target: "/", Seed: &seed})

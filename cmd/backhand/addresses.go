@@ -8,8 +8,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"backhand/agent"
 	"backhand/agent/config"
+	"backhand/agent/control"
 )
 
 func addressesCommand() *cli.Command {
@@ -51,7 +51,7 @@ func addressesCommand() *cli.Command {
 	}
 }
 
-func takeAddresses(c *cli.Context, client *agent.Client) error {
+func takeAddresses(c *cli.Context, client *control.Client) error {
 	list, err := client.TakeAddresses(c.Context)
 	if err == nil && len(list) == 0 {
 		return usagef("addresses: the agent's configuration has no [addresses]")
@@ -62,7 +62,7 @@ func takeAddresses(c *cli.Context, client *agent.Client) error {
 	return err
 }
 
-func listAddresses(c *cli.Context, client *agent.Client) error {
+func listAddresses(c *cli.Context, client *control.Client) error {
 	list, err := client.Addresses(c.Context)
 	switch {
 	case err != nil:

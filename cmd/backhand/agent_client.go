@@ -3,8 +3,8 @@ package main
 import (
 	"github.com/urfave/cli/v2"
 
-	"backhand/agent"
 	"backhand/agent/config"
+	"backhand/agent/control"
 )
 
 // agentClientFlags returns the flags that select the local agent, followed by more.
@@ -18,13 +18,13 @@ func agentClientFlags(more ...cli.Flag) []cli.Flag {
 	}, more...)
 }
 
-func agentClientFromFlags(c *cli.Context) (*agent.Client, error) {
+func agentClientFromFlags(c *cli.Context) (*control.Client, error) {
 	return newAgentClient(c.String("state-dir"), c.String("config"))
 }
 
 // newAgentClient returns a client for the control socket in dir. If dir is empty, it uses
 // node.state_dir from the configuration file.
-func newAgentClient(dir, file string) (*agent.Client, error) {
+func newAgentClient(dir, file string) (*control.Client, error) {
 	if dir == "" {
 		var err error
 		dir, err = config.StateDir(file)
@@ -32,7 +32,7 @@ func newAgentClient(dir, file string) (*agent.Client, error) {
 			return nil, err
 		}
 	}
-	return agent.NewClient(dir), nil
+	return control.NewClient(dir), nil
 }
 
 // stateDirFromFlags returns the state_dir of the agent that agentClientFromFlags selects.

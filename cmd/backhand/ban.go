@@ -12,7 +12,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"backhand/agent"
+	"backhand/agent/control"
 	"backhand/gossip/text/tabular"
 )
 
@@ -51,7 +51,7 @@ func unbanCommand() *cli.Command {
 			strictBanFlag(), jsonFlag(),
 		),
 		Action: withArgs(1, 1, func(c *cli.Context) error {
-			return sendBanCommand(c, agent.BanCommand{Unban: true, Reason: c.String("if-reason")})
+			return sendBanCommand(c, control.BanCommand{Unban: true, Reason: c.String("if-reason")})
 		}),
 	}
 }
@@ -61,7 +61,7 @@ func strictBanFlag() cli.Flag {
 }
 
 func runBan(c *cli.Context) error {
-	cmd := agent.BanCommand{Reason: c.String("reason"), KeepLonger: c.Bool("keep-longer")}
+	cmd := control.BanCommand{Reason: c.String("reason"), KeepLonger: c.Bool("keep-longer")}
 	text := c.String("for")
 	if days, err := strconv.ParseUint(strings.TrimSuffix(text, "d"), 10, 16); err == nil && strings.HasSuffix(text, "d") {
 		cmd.For = time.Duration(days) * 24 * time.Hour
@@ -77,7 +77,7 @@ func runBan(c *cli.Context) error {
 	return sendBanCommand(c, cmd)
 }
 
-func sendBanCommand(c *cli.Context, cmd agent.BanCommand) error {
+func sendBanCommand(c *cli.Context, cmd control.BanCommand) error {
 	cmd.Address, cmd.User = c.Args().First(), currentUserName()
 	if err := cmd.Check(); err != nil {
 		return usagef("%s: %v", c.Command.Name, err)
@@ -100,14 +100,14 @@ func sendBanCommand(c *cli.Context, cmd agent.BanCommand) error {
 
 // checkBanReport returns an error if too few load balancers have applied a change. If the cluster
 // has none, all hosts count.
-func checkBanReport(r agent.BanReport, isStrict bool) error {
-	hosts := slices.DeleteFunc(slices.Clone(r.Hosts), func(h agent.BanHost) bool { return !h.IsLoadBalancer })
+func checkBanReport(r control.BanReport, isStrict bool) error {
+	hosts := slices.DeleteFunc(slices.Clone(r.Hosts), func(h control.BanHost) bool { return !h.IsLoadBalancer })
 	if len(hosts) == 0 {
 		hosts = r.Hosts
 	}
-	isApplied := func(h agent.BanHost) bool { return h.Problem == "" && h.Exempt == "" }
+	isApplied := func(h control.BanHost) bool { return h.Problem == "" && h.Exempt == "" }
 	switch {
-	case isStrict && (r.IsBatched || slices.ContainsFunc(hosts, func(h agent.BanHost) bool { return !isApplied(h) })):
+	case isStrict && (r.IsBatched || slices.ContainsFunc(hosts, func(h control.BanHost) bool { return !isApplied(h) })):
 		return errors.New("not every load balancer has confirmed the change")
 	case !r.IsBatched && !slices.ContainsFunc(hosts, isApplied):
 		return errors.New("no load balancer has applied the change")
@@ -115,7 +115,7 @@ func checkBanReport(r agent.BanReport, isStrict bool) error {
 	return nil
 }
 
-func printBanReport(out io.Writer, r agent.BanReport, isUnban bool) error {
+func printBanReport(out io.Writer, r control.BanReport, isUnban bool) error {
 	w := bufio.NewWriter(out)
 	switch {
 	case r.Ban != nil && r.Changed && !isUnban:

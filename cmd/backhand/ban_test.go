@@ -3,22 +3,22 @@ package main
 import (
 	"testing"
 
-	"backhand/agent"
+	"backhand/agent/control"
 )
 
 func TestBanExitCode(t *testing.T) {
-	lb, member := agent.BanHost{IsLoadBalancer: true}, agent.BanHost{}
-	failed, exempt := agent.BanHost{IsLoadBalancer: true, Problem: "silent"}, agent.BanHost{IsLoadBalancer: true, Exempt: "a proxy"}
+	lb, member := control.BanHost{IsLoadBalancer: true}, control.BanHost{}
+	failed, exempt := control.BanHost{IsLoadBalancer: true, Problem: "silent"}, control.BanHost{IsLoadBalancer: true, Exempt: "a proxy"}
 	for _, c := range []struct {
-		report         agent.BanReport
+		report         control.BanReport
 		isOK, isStrict bool
 	}{
-		{agent.BanReport{Hosts: []agent.BanHost{lb, {Problem: "silent"}}}, true, true},
-		{agent.BanReport{Hosts: []agent.BanHost{member}}, true, true},
-		{agent.BanReport{Hosts: []agent.BanHost{lb, failed}}, true, false},
-		{agent.BanReport{Hosts: []agent.BanHost{member, failed, exempt}}, false, false},
-		{agent.BanReport{IsBatched: true}, true, false},
-		{agent.BanReport{}, false, false},
+		{control.BanReport{Hosts: []control.BanHost{lb, {Problem: "silent"}}}, true, true},
+		{control.BanReport{Hosts: []control.BanHost{member}}, true, true},
+		{control.BanReport{Hosts: []control.BanHost{lb, failed}}, true, false},
+		{control.BanReport{Hosts: []control.BanHost{member, failed, exempt}}, false, false},
+		{control.BanReport{IsBatched: true}, true, false},
+		{control.BanReport{}, false, false},
 	} {
 		if err, strictErr := checkBanReport(c.report, false), checkBanReport(c.report, true); (err == nil) != c.isOK || (strictErr == nil) != c.isStrict {
 			t.Errorf("%+v: error %v, and with --strict %v", c.report, err, strictErr)

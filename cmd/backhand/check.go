@@ -9,8 +9,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"backhand/agent"
 	"backhand/agent/config"
+	"backhand/agent/control"
+	"backhand/agent/filecheck"
 	"backhand/candidacy"
 	"backhand/gossip/text/document"
 )
@@ -63,11 +64,11 @@ func runCheck(c *cli.Context) error {
 		return err
 	}
 	result.Valid, result.Summary = true, cfg.Summary()
-	client := agent.NewClient(cfg.Node.StateDir)
+	client := control.NewClient(cfg.Node.StateDir)
 	result.Warnings = append(result.Warnings, fileWarnings(c.Context, cfg)...)
 	result.Warnings = append(result.Warnings, keyWarnings(c.Context, client, cfg)...)
 	if !c.Bool("announce") {
-		result.Warnings = append(result.Warnings, client.RouteWarnings(c.Context, cfg)...)
+		result.Warnings = append(result.Warnings, filecheck.Warnings(c.Context, client, cfg)...)
 	}
 	var failure error
 	if c.Bool("strict") && len(result.Warnings) > 0 {
@@ -92,7 +93,7 @@ func fileWarnings(ctx context.Context, cfg *config.Config) []string {
 
 // keyWarnings warns about nodes that the keys or gossip.tls would cut off. It returns nothing if no
 // agent is running, or if the agent is too old for this query.
-func keyWarnings(ctx context.Context, client *agent.Client, cfg *config.Config) []string {
+func keyWarnings(ctx context.Context, client *control.Client, cfg *config.Config) []string {
 	if text, err := client.CutOff(ctx, cfg); err == nil && text != "" {
 		return []string{text}
 	}

@@ -19,7 +19,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"backhand/agent"
+	"backhand/agent/control"
 	"backhand/gossip/gossiptest/lab"
 )
 
@@ -64,7 +64,7 @@ func prepareDeploy(ctx context.Context, t *testing.T, script string) *exec.Cmd {
 	}
 	t.Cleanup(func() { _ = member.Wait() })
 	lab.Eventually(t, 30*time.Second, func() error {
-		_, err := agent.NewClient(dir).View(ctx)
+		_, err := control.NewClient(dir).View(ctx)
 		return err
 	})
 	deploy := exec.CommandContext(ctx, "backhand", "deploy", "--config", file, "--force", "--grace", "0s",
@@ -110,7 +110,7 @@ func TestDeploySurvivesTheLossOfItsConnection(t *testing.T) {
 				t.Error(err)
 			}
 			lab.Eventually(t, 30*time.Second, func() error { // the state is from the last beat
-				if s, err := agent.NewClient(deploy.Dir).Command(ctx, agent.Command{}); err != nil || s.State != "up" {
+				if s, err := control.NewClient(deploy.Dir).Command(ctx, control.Command{}); err != nil || s.State != "up" {
 					return fmt.Errorf("the host is %q, %v", s.State, err)
 				}
 				return nil

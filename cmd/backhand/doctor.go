@@ -14,6 +14,7 @@ import (
 
 	"backhand/agent"
 	"backhand/agent/config"
+	"backhand/agent/control"
 	"backhand/candidacy"
 	"backhand/cmd/backhand/internal/setup"
 	"backhand/gossip/doctor"
@@ -162,7 +163,7 @@ func gatherDoctorFacts(c *cli.Context) (facts *doctor.Facts, configErrs, err err
 	err = runInterruptible(c.Context, func(ctx context.Context) (err error) {
 		facts, err = doctor.Examine(ctx, conf, opt)
 		if err == nil {
-			facts.Extra = slices.Concat(client.CheckDNSFailover(ctx, cfg), setup.CheckWebServers(ctx, cfg), suggestCheckIntervals(cfg))
+			facts.Extra = slices.Concat(agent.CheckDNSFailover(ctx, client, cfg), setup.CheckWebServers(ctx, cfg), suggestCheckIntervals(cfg))
 		}
 		return err
 	})
@@ -185,7 +186,7 @@ func suggestCheckIntervals(cfg *config.Config) (notes []doctor.Result) {
 }
 
 // doctorOptions returns the duration, the keys and the callbacks that query the local agent.
-func doctorOptions(c *cli.Context, cfg *config.Config, client *agent.Client) (opt doctor.Options, err error) {
+func doctorOptions(c *cli.Context, cfg *config.Config, client *control.Client) (opt doctor.Options, err error) {
 	opt = doctor.Options{For: c.Duration("for"), Page: cfg.Status.Path, TLS: peerTLSConfig(cfg.Node.Identity)}
 	opt.AgentTLS = cfg.Gossip.TLS
 	if !c.IsSet("for") {
@@ -203,7 +204,7 @@ func doctorOptions(c *cli.Context, cfg *config.Config, client *agent.Client) (op
 		return doctorAgentFromView(&v), nil
 	}
 	opt.Try = func(ctx context.Context) (all []doctor.Trial, err error) {
-		trials, err := client.Try(ctx)
+		trials, err := client.RunChecks(ctx)
 		for _, t := range trials {
 			all = append(all, doctor.Trial(t))
 		}

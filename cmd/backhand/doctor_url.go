@@ -10,7 +10,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"backhand/agent"
+	"backhand/agent/control"
 	"backhand/cmd/backhand/internal/urlcheck"
 	"backhand/gossip/doctor"
 )
@@ -63,10 +63,10 @@ func urlCheckOptions(c *cli.Context) (opt urlcheck.Options, err error) {
 			return opt, usagef("doctor: --ca: %s has no certificate in PEM format", c.String("ca"))
 		}
 	}
-	opt.Trace = func(ctx context.Context, userAgent string) (agent.Trial, error) {
+	opt.Trace = func(ctx context.Context, userAgent string) (control.CheckResult, error) {
 		client, err := agentClientFromFlags(c)
 		if err != nil {
-			return agent.Trial{}, fmt.Errorf("cannot find this host's agent: %w", err)
+			return control.CheckResult{}, fmt.Errorf("cannot find this host's agent: %w", err)
 		}
 		ctx, cancel := context.WithTimeout(ctx, opt.Timeout)
 		defer cancel()

@@ -13,7 +13,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"backhand/agent"
+	"backhand/agent/control"
 	"backhand/gossip/node"
 	"backhand/gossip/text/human"
 )
@@ -135,24 +135,24 @@ func runDrainOrUndrain(c *cli.Context, successFormat string) error {
 }
 
 // isLocalNode reports whether a NODE argument means this host.
-func isLocalNode(c *cli.Context, a *agent.Client, name string) bool {
+func isLocalNode(c *cli.Context, a *control.Client, name string) bool {
 	if name == "" {
 		return true
 	}
-	named, namedErr := a.Command(c.Context, agent.Command{Node: name})
-	self, selfErr := a.Command(c.Context, agent.Command{})
+	named, namedErr := a.Command(c.Context, control.Command{Node: name})
+	self, selfErr := a.Command(c.Context, control.Command{})
 	return namedErr == nil && selfErr == nil && named.ID == self.ID
 }
 
 // sendNodeCommand drains or undrains the named node. An empty name means this host, which needs no
 // --force if it is the only member of its farm: shutdown scripts of single servers rely on that.
-func sendNodeCommand(c *cli.Context, a *agent.Client, name, action string) (agent.Standing, error) {
+func sendNodeCommand(c *cli.Context, a *control.Client, name, action string) (control.NodeStatus, error) {
 	if action == "undrain" && isLocalNode(c, a, name) {
 		if err := checkNoOrphan(c); err != nil {
-			return agent.Standing{}, err
+			return control.NodeStatus{}, err
 		}
 	}
-	s, err := a.Command(c.Context, agent.Command{
+	s, err := a.Command(c.Context, control.Command{
 		Node: name, Do: action, Reason: c.String("reason"), User: currentUserName(),
 		Force: name == "" || c.Bool("force"), OnlyIfSole: !c.Bool("force"),
 	})
@@ -164,7 +164,7 @@ func sendNodeCommand(c *cli.Context, a *agent.Client, name, action string) (agen
 	return s, err
 }
 
-func printNodeWarnings(c *cli.Context, s agent.Standing) {
+func printNodeWarnings(c *cli.Context, s control.NodeStatus) {
 	for _, warning := range s.Warnings {
 		fmt.Fprintln(c.App.ErrWriter, "backhand: warning:", human.Printable(warning))
 	}
@@ -180,10 +180,10 @@ func currentUserName() string {
 
 // waitForDNS polls until DNS failover has followed the node's new state. It reports whether records
 // have changed.
-func waitForDNS(c *cli.Context, a *agent.Client, id string, want node.State, began time.Time) (changed bool, _ error) {
+func waitForDNS(c *cli.Context, a *control.Client, id string, want node.State, began time.Time) (changed bool, _ error) {
 	var lastReport time.Time
 	for limit := c.Duration("timeout"); ; time.Sleep(500 * time.Millisecond) {
-		s, err := a.Command(c.Context, agent.Command{Node: id, DNS: true})
+		s, err := a.Command(c.Context, control.Command{Node: id, DNS: true})
 		switch hasWaited := !lastReport.IsZero(); {
 		case err != nil:
 			return false, err
@@ -207,7 +207,7 @@ const addressMoveBeats, clientWatchBeats = 5, 8
 
 // waitUntilIdle polls until the node has no requests. It ignores the first beat, which covers a
 // period in which some load balancers may not have known about the drain.
-func waitUntilIdle(c *cli.Context, a *agent.Client, s agent.Standing, began time.Time, hasLeftDNS bool) error {
+func waitUntilIdle(c *cli.Context, a *control.Client, s control.NodeStatus, began time.Time, hasLeftDNS bool) error {
 	beats, limit := 0, c.Duration("timeout")
 	advice := "before you stop the host, remove it from DNS or from the load balancer in front of it"
 	if hasLeftDNS {
@@ -219,11 +219,11 @@ func waitUntilIdle(c *cli.Context, a *agent.Client, s agent.Standing, began time
 		time.Sleep(100 * time.Millisecond)
 		before := s.Beat
 		var err error
-		s, err = a.Command(c.Context, agent.Command{Node: s.ID})
+		s, err = a.Command(c.Context, control.Command{Node: s.ID})
 		if err != nil {
 			return err
 		}
-		if s.Direct && !s.Connections && s.State == node.Draining.String() {
+		if s.AnnounceOnly && !s.Connections && s.State == node.Draining.String() {
 			return fmt.Errorf("%s is draining, but --wait is not possible: its agent only announces, "+
 				"and cannot count the web server's connections", s.Name)
 		}
@@ -277,7 +277,7 @@ func waitUntilIdle(c *cli.Context, a *agent.Client, s agent.Standing, began time
 const healthyIntervals = 3
 
 // waitUntilHealthy polls until the node is up and its origins have been healthy for a while.
-func waitUntilHealthy(c *cli.Context, a *agent.Client, s agent.Standing) error {
+func waitUntilHealthy(c *cli.Context, a *control.Client, s control.NodeStatus) error {
 	began, limit := time.Now(), c.Duration("timeout")
 	healthySince := began
 	lastReport := began
@@ -286,7 +286,7 @@ func waitUntilHealthy(c *cli.Context, a *agent.Client, s agent.Standing) error {
 		time.Sleep(100 * time.Millisecond)
 		before := s.Beat
 		var err error
-		s, err = a.Command(c.Context, agent.Command{Node: s.ID})
+		s, err = a.Command(c.Context, control.Command{Node: s.ID})
 		if err != nil {
 			return err
 		}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"backhand/agent"
+	"backhand/agent/control"
 	"backhand/gossip/node"
 	"backhand/gossip/pace"
 	"backhand/gossip/text/human"
@@ -38,7 +38,7 @@ func drainForReboot(c *cli.Context) error {
 	})
 }
 
-func takeRebootTurn(c *cli.Context, a *agent.Client) error {
+func takeRebootTurn(c *cli.Context, a *control.Client) error {
 	s, err := awaitRebootTurn(c, a)
 	if err != nil {
 		return err
@@ -49,7 +49,7 @@ func takeRebootTurn(c *cli.Context, a *agent.Client) error {
 	if err == nil || !s.Rebooting {
 		return err
 	}
-	undrain := agent.Command{Do: "undrain", Reason: "no reboot", User: currentUserName()}
+	undrain := control.Command{Do: "undrain", Reason: "no reboot", User: currentUserName()}
 	if _, undrainErr := a.Command(context.WithoutCancel(c.Context), undrain); undrainErr != nil {
 		return errors.Join(err, undrainErr)
 	}
@@ -59,11 +59,11 @@ func takeRebootTurn(c *cli.Context, a *agent.Client) error {
 
 // awaitRebootTurn asks for the drain until the agent grants it. Random pauses separate the hosts
 // that ask at the same moment.
-func awaitRebootTurn(c *cli.Context, a *agent.Client) (agent.Standing, error) {
+func awaitRebootTurn(c *cli.Context, a *control.Client) (control.NodeStatus, error) {
 	var reported string
 	for began, limit := time.Now(), c.Duration("timeout"); ; {
 		// The agent goes on with a command that is interrupted, so its result is needed in any case.
-		s, err := a.Command(context.WithoutCancel(c.Context), agent.Command{
+		s, err := a.Command(context.WithoutCancel(c.Context), control.Command{
 			Do: "drain", ForReboot: true, Reason: cmp.Or(c.String("reason"), "reboot"), User: currentUserName(),
 			Force: true, OnlyIfSole: true,
 		})
@@ -82,7 +82,7 @@ func awaitRebootTurn(c *cli.Context, a *agent.Client) (agent.Standing, error) {
 	}
 }
 
-func awaitClientsBeforeReboot(c *cli.Context, a *agent.Client, s agent.Standing) error {
+func awaitClientsBeforeReboot(c *cli.Context, a *control.Client, s control.NodeStatus) error {
 	began := time.Now()
 	hasLeftDNS, err := waitForDNS(c, a, s.ID, node.Draining, began)
 	if err != nil {
@@ -94,7 +94,7 @@ func awaitClientsBeforeReboot(c *cli.Context, a *agent.Client, s agent.Standing)
 	for usedAt := began; s.Serves && s.State == node.Draining.String() &&
 		time.Since(usedAt) < sessionQuietTime && time.Since(began) < maxSessionWait; {
 		time.Sleep(250 * time.Millisecond)
-		s, err = a.Command(c.Context, agent.Command{})
+		s, err = a.Command(c.Context, control.Command{})
 		if err != nil {
 			return err
 		}

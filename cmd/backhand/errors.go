@@ -11,7 +11,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"backhand/agent"
+	"backhand/agent/control"
 	"backhand/gossip/text/human"
 	"backhand/gossip/text/tabular"
 )
@@ -50,7 +50,7 @@ func errorsCommand() *cli.Command {
 }
 
 func runErrors(c *cli.Context) error {
-	q := agent.ErrorQuery{
+	q := control.FailureQuery{
 		ID: strings.TrimSpace(cmp.Or(c.Args().First(), c.String("id"))), URL: c.String("url"), Farm: c.String("farm"),
 		Member: c.String("member"), Status: c.Int("status"), All: c.Bool("all"), Limit: c.Int("limit"),
 	}
@@ -98,7 +98,7 @@ func runErrors(c *cli.Context) error {
 
 var errNoHostAnswered = errors.New("no host answered")
 
-func printErrorReport(w io.Writer, r agent.ErrorReport, inFull bool, now time.Time) error {
+func printErrorReport(w io.Writer, r control.FailureReport, inFull bool, now time.Time) error {
 	var lines []string
 	switch {
 	case len(r.Failures) == 0:
@@ -121,7 +121,7 @@ func printErrorReport(w io.Writer, r agent.ErrorReport, inFull bool, now time.Ti
 	return err
 }
 
-func formatFailureTable(failures []agent.FailedRequest, now time.Time) []string {
+func formatFailureTable(failures []control.Failure, now time.Time) []string {
 	var rows [][]string
 	hasHops := false
 	for _, f := range failures {
@@ -160,7 +160,7 @@ func formatFailureTable(failures []agent.FailedRequest, now time.Time) []string 
 }
 
 // formatDroppedFailures names the lists that have lost requests of the period that was asked for.
-func formatDroppedFailures(hosts []agent.QueriedHost) (lines []string) {
+func formatDroppedFailures(hosts []control.QueriedHost) (lines []string) {
 	nouns := map[string]string{
 		"server": "5xx and cut-off responses", "rejected": "its own 4xx responses",
 		"application": "members' 4xx responses", classAbandoned: "abandoned requests", "canceled": "disconnects",
@@ -176,7 +176,7 @@ func formatDroppedFailures(hosts []agent.QueriedHost) (lines []string) {
 }
 
 // formatFailedRequest describes one request in full.
-func formatFailedRequest(f agent.FailedRequest, zone *time.Location) (lines []string) {
+func formatFailedRequest(f control.Failure, zone *time.Location) (lines []string) {
 	add := func(label, text string) { lines = append(lines, wrapReportText(fmt.Sprintf("%-10s", label), text)...) }
 	add("id", f.ID)
 	add("time", f.Time.In(zone).Format("2006-01-02 15:04:05.000 MST")+", took "+formatLatency(f.Took))
@@ -207,7 +207,7 @@ func formatFailedRequest(f agent.FailedRequest, zone *time.Location) (lines []st
 	return lines
 }
 
-func describeFailureStatus(f agent.FailedRequest) string {
+func describeFailureStatus(f control.Failure) string {
 	switch {
 	case f.GotCopy:
 		f.GotCopy = false
@@ -227,7 +227,7 @@ func describeFailureStatus(f agent.FailedRequest) string {
 }
 
 // formatListReach says that nothing was found, and how far back each host's lists have no gaps.
-func formatListReach(hosts []agent.QueriedHost) []string {
+func formatListReach(hosts []control.QueriedHost) []string {
 	var rows [][]string
 	for _, h := range hosts {
 		if h.Problem != "" {

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"backhand/agent"
+	"backhand/agent/control"
 )
 
 func TestReloadAndExplainWithIncludedFiles(t *testing.T) {
@@ -48,7 +48,7 @@ func TestReloadAndExplainWithIncludedFiles(t *testing.T) {
 	write("c.toml", "\n\n[[route]\n")
 	expect(exitUsage, "c.toml:3: invalid TOML", "reload")
 	expect(exitOK, sources, "explain", "/b")
-	view, err := agent.NewClient(filepath.Join(dir, "../state")).View(t.Context())
+	view, err := control.NewClient(filepath.Join(dir, "../state")).View(t.Context())
 	if err != nil || !strings.Contains(fmt.Sprint(view.Findings), "c.toml:3: invalid TOML") {
 		t.Errorf("findings: %v, %v", view.Findings, err)
 	}

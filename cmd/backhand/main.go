@@ -13,7 +13,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"backhand/agent"
+	"backhand/agent/control"
 	"backhand/gossip/text/document"
 )
 
@@ -67,7 +67,7 @@ func errorText(err error) string {
 
 // isConfigError reports whether err lists errors in a file, found by this process or by the agent.
 func isConfigError(err error) bool {
-	return errors.As(err, new(*document.Errors)) || errors.As(err, new(*agent.MistakesError))
+	return errors.As(err, new(*document.Errors)) || errors.As(err, new(*control.ConfigError))
 }
 
 // usageError is an error in the command line.

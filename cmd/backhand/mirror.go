@@ -6,8 +6,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"backhand/agent"
 	"backhand/agent/config"
+	"backhand/agent/control"
 	"backhand/gossip/text/human"
 )
 
@@ -69,7 +69,7 @@ func runMirror(c *cli.Context) error {
 	return nil
 }
 
-func printMirrorResults(w io.Writer, results []agent.Mirrored) {
+func printMirrorResults(w io.Writer, results []control.Mirrored) {
 	for _, m := range results {
 		if m.Error != "" {
 			fmt.Fprintf(w, "%s: error: %s\n", m.To, m.Error)

@@ -11,8 +11,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"backhand/agent"
 	"backhand/agent/config"
+	"backhand/agent/control"
+	"backhand/agent/filecheck"
 	"backhand/candidacy"
 	"backhand/gossip/finding"
 	"backhand/status"
@@ -49,7 +50,7 @@ func runReload(c *cli.Context) error {
 		}
 	} else if cfg, err := loadAgentConfig(c, client, config.Lenient()); err == nil {
 		// The agent reports errors itself. It may have files and variables that this process lacks.
-		warnings = client.RouteWarnings(c.Context, cfg)
+		warnings = filecheck.Warnings(c.Context, client, cfg)
 	}
 	debug.FreeOSMemory()
 	cutOff, err := client.Reload(c.Context, c.Bool("yes"), c.Bool("strict"))
@@ -62,12 +63,12 @@ func runReload(c *cli.Context) error {
 }
 
 // refuseWarnings returns an error if the agent's file would not pass check --strict.
-func refuseWarnings(c *cli.Context, client *agent.Client) error {
+func refuseWarnings(c *cli.Context, client *control.Client) error {
 	cfg, err := loadAgentConfig(c, client, config.WithAdvice())
 	if err != nil {
 		return err
 	}
-	warnings := slices.Concat(fileWarnings(c.Context, cfg), client.RouteWarnings(c.Context, cfg))
+	warnings := slices.Concat(fileWarnings(c.Context, cfg), filecheck.Warnings(c.Context, client, cfg))
 	if !c.Bool("yes") {
 		warnings = append(warnings, keyWarnings(c.Context, client, cfg)...)
 	}
@@ -80,7 +81,7 @@ func refuseWarnings(c *cli.Context, client *agent.Client) error {
 }
 
 // loadAgentConfig loads the file that the running agent would reload.
-func loadAgentConfig(c *cli.Context, client *agent.Client, option config.Option) (*config.Config, error) {
+func loadAgentConfig(c *cli.Context, client *control.Client, option config.Option) (*config.Config, error) {
 	view, err := fetchView(c.Context, client)
 	if err != nil {
 		return nil, err
@@ -104,7 +105,7 @@ func loadAgentConfig(c *cli.Context, client *agent.Client, option config.Option)
 	return config.Load(file, candidacy.Builtin(), purpose, option)
 }
 
-func fetchView(ctx context.Context, client *agent.Client) (status.View, error) {
+func fetchView(ctx context.Context, client *control.Client) (status.View, error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	return client.View(ctx)
@@ -112,7 +113,7 @@ func fetchView(ctx context.Context, client *agent.Client) (status.View, error) {
 
 // agentWarnings returns the agent's configuration warnings, or nothing if it does not respond. The
 // agent reports those about access rules as findings.
-func agentWarnings(ctx context.Context, client *agent.Client) []string {
+func agentWarnings(ctx context.Context, client *control.Client) []string {
 	view, err := fetchView(ctx, client)
 	if err != nil {
 		return nil

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"backhand/agent"
+	"backhand/agent/control"
 )
 
 func TestReloadPrintsTheWarningsOfCheck(t *testing.T) {
@@ -110,7 +110,7 @@ farm = "jobs"
 		if code != tt.code || strings.Count(out+errs, `did you mean "jobs"?`) != 1 {
 			t.Errorf("%q: %d %q %q", tt.args, code, out, errs)
 		}
-		if view, err := agent.NewClient(stateDir).View(t.Context()); err != nil || view.Routes[0].Farm != tt.farm {
+		if view, err := control.NewClient(stateDir).View(t.Context()); err != nil || view.Routes[0].Farm != tt.farm {
 			t.Errorf("after %q: routes %+v, %v", tt.args, view.Routes, err)
 		}
 	}

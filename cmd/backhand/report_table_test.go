@@ -6,19 +6,19 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"backhand/agent"
+	"backhand/agent/control"
 )
 
 func TestPrintErrorReport(t *testing.T) {
 	now := time.Date(2026, 3, 4, 15, 0, 0, 0, time.UTC)
 	const id = "5f0c9a1e7b3d4c62a8e1f09b2d7c4a35"
-	report := agent.ErrorReport{
-		Failures: []agent.FailedRequest{
+	report := control.FailureReport{
+		Failures: []control.Failure{
 			{Time: now.Add(-20 * time.Hour), ID: id, Status: 404, Reason: "route", Method: "GET", Path: "/a"},
 			{Time: now, ID: id, Route: "shop", Member: "www1", Status: 500, Method: "POST", Path: "/checkout"},
 		},
 		Omitted: 3,
-		Hosts: []agent.QueriedHost{
+		Hosts: []control.QueriedHost{
 			{Name: "lb1", Complete: map[string]float64{"server": 3600, "rejected": 2.5}},
 			{Name: "lb2", Problem: "silent"},
 			{Name: "lb3", Problem: "silent"},
@@ -49,18 +49,18 @@ No answer from lb2, lb3: silent
 
 func TestErrorsAndTopFitAndEscapeUntrustedText(t *testing.T) {
 	bad := strings.Repeat("\x1b[2J\u202e\n", 60)
-	hosts := []agent.QueriedHost{{Name: bad, Dropped: []string{"server"}}, {Name: bad, Problem: bad + " " + bad}}
-	f := agent.FailedRequest{
+	hosts := []control.QueriedHost{{Name: bad, Dropped: []string{"server"}}, {Name: bad, Problem: bad + " " + bad}}
+	f := control.Failure{
 		ID: bad, Node: bad, Client: bad, Method: bad, Host: bad, Path: bad, Route: bad, Farm: bad, Member: bad,
 		Reason: bad, Error: bad, Status: 1 << 30,
 	}
-	f.Hops = []agent.FailedRequest{f}
-	rows := []agent.TopRow{{Name: bad, Requests: 1 << 40, Errors: 1 << 40, Timed: 1, Mean: 1e9, Max: 1e9}}
+	f.Hops = []control.Failure{f}
+	rows := []control.TopRow{{Name: bad, Requests: 1 << 40, Errors: 1 << 40, Timed: 1, Mean: 1e9, Max: 1e9}}
 	var out strings.Builder
-	out.WriteString(formatTopReport(agent.TopReport{Estimated: true, Total: rows[0], Busiest: rows, Clients: rows, Hosts: hosts}))
-	for _, failures := range [][]agent.FailedRequest{nil, {f}} {
+	out.WriteString(formatTopReport(control.TopReport{Estimated: true, Total: rows[0], Busiest: rows, Clients: rows, Hosts: hosts}))
+	for _, failures := range [][]control.Failure{nil, {f}} {
 		for _, inFull := range []bool{false, true} {
-			if err := printErrorReport(&out, agent.ErrorReport{Failures: failures, Hosts: hosts}, inFull, time.Now()); err != nil {
+			if err := printErrorReport(&out, control.FailureReport{Failures: failures, Hosts: hosts}, inFull, time.Now()); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -76,14 +76,14 @@ func TestErrorsAndTopFitAndEscapeUntrustedText(t *testing.T) {
 }
 
 func TestErrorsAndTopExplainAHang(t *testing.T) {
-	hosts := []agent.QueriedHost{{Name: "lb1", Complete: map[string]float64{"abandoned": 58}, Dropped: []string{"abandoned"}}}
-	report := agent.ErrorReport{Hosts: hosts, Failures: []agent.FailedRequest{{
+	hosts := []control.QueriedHost{{Name: "lb1", Complete: map[string]float64{"abandoned": 58}, Dropped: []string{"abandoned"}}}
+	report := control.FailureReport{Hosts: hosts, Failures: []control.Failure{{
 		Class: classAbandoned, Status: 499, Reason: "client", Error: "client",
-		Hops: []agent.FailedRequest{{Node: "www1", Hop: true, Status: 499, Reason: "client", Error: "client"}},
+		Hops: []control.Failure{{Node: "www1", Hop: true, Status: 499, Reason: "client", Error: "client"}},
 	}}}
-	row := agent.TopRow{Name: "/", Requests: 600, Errors: 4, Abandoned: 423}
+	row := control.TopRow{Name: "/", Requests: 600, Errors: 4, Abandoned: 423}
 	var out strings.Builder
-	out.WriteString(formatTopReport(agent.TopReport{Total: row, Failing: []agent.TopRow{row}, Hosts: hosts}))
+	out.WriteString(formatTopReport(control.TopReport{Total: row, Failing: []control.TopRow{row}, Hosts: hosts}))
 	for _, inFull := range []bool{false, true} {
 		if err := printErrorReport(&out, report, inFull, time.Now()); err != nil {
 			t.Fatal(err)

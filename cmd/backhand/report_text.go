@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"backhand/agent"
+	"backhand/agent/control"
 	"backhand/gossip/text/human"
 	"backhand/gossip/text/tabular"
 )
@@ -18,7 +18,7 @@ func wrapReportText(prefix, text string) []string {
 }
 
 // formatMissingHosts names the hosts that did not answer, grouped by reason.
-func formatMissingHosts(hosts []agent.QueriedHost) (lines []string) {
+func formatMissingHosts(hosts []control.QueriedHost) (lines []string) {
 	var problems []string
 	names := map[string][]string{}
 	for _, h := range hosts {
@@ -36,7 +36,7 @@ func formatMissingHosts(hosts []agent.QueriedHost) (lines []string) {
 	return lines
 }
 
-func countAnswers(hosts []agent.QueriedHost) (n int) {
+func countAnswers(hosts []control.QueriedHost) (n int) {
 	for _, h := range hosts {
 		if h.Problem == "" {
 			n++

@@ -8,7 +8,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"backhand/agent"
+	"backhand/agent/control"
 	"backhand/gossip/text/human"
 	"backhand/status"
 )
@@ -102,7 +102,7 @@ func parseStateUpdate(c *cli.Context) (update stateUpdate, endpoint string, err 
 // agentClientForNode returns a client for the local agent if name is a node and not a physical;
 // self reports whether it is the local node. Otherwise it returns nil, also if no agent responds,
 // because the Athena API may be on another host.
-func agentClientForNode(c *cli.Context, name string) (_ *agent.Client, self bool) {
+func agentClientForNode(c *cli.Context, name string) (_ *control.Client, self bool) {
 	a, err := agentClientFromFlags(c)
 	if err != nil {
 		return nil, false
@@ -116,13 +116,13 @@ func agentClientForNode(c *cli.Context, name string) (_ *agent.Client, self bool
 	if v.Agent.Name == name {
 		return a, true
 	}
-	if s, err := a.Command(ctx, agent.Command{Node: name}); err != nil || s.Name != name {
+	if s, err := a.Command(ctx, control.Command{Node: name}); err != nil || s.Name != name {
 		return nil, false // match only by name: to the Athena API, an address means a physical
 	}
 	return a, false
 }
 
-func setNodeState(c *cli.Context, a *agent.Client, state string, self bool) error {
+func setNodeState(c *cli.Context, a *control.Client, state string, self bool) error {
 	action := map[string]string{"drain": "drain", "on": "undrain"}[state]
 	name := human.Printable(c.Args().First())
 	target := c.Args().First()

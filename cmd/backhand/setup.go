@@ -17,6 +17,7 @@ import (
 
 	"backhand/agent"
 	"backhand/agent/config"
+	"backhand/agent/control"
 	"backhand/cmd/backhand/internal/setup"
 	"backhand/gossip/doctor"
 	"backhand/status"
@@ -186,7 +187,7 @@ func setupEnv(app *cli.App) setup.Env {
 			return fetchView(ctx, client)
 		},
 		CheckDNS: func(ctx context.Context, cfg *config.Config) []doctor.Result {
-			return agent.NewClient(cfg.Node.StateDir).CheckDNSFailover(ctx, cfg)
+			return agent.CheckDNSFailover(ctx, control.NewClient(cfg.Node.StateDir), cfg)
 		},
 		GuardMove: func(ctx context.Context, move func(context.Context) error) error {
 			signal.Ignore(syscall.SIGHUP, syscall.SIGPIPE) // finish even if the terminal disconnects

@@ -11,7 +11,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"backhand/agent"
+	"backhand/agent/control"
 	"backhand/gossip/text/human"
 	"backhand/gossip/text/tabular"
 )
@@ -37,7 +37,7 @@ func splitCommand() *cli.Command {
 }
 
 func runSplit(c *cli.Context) error {
-	cmd := agent.SplitCommand{
+	cmd := control.SplitCommand{
 		Route: c.Args().First(), Shares: strings.Join(c.Args().Tail(), " "), Reset: c.Bool("reset"), User: currentUserName(),
 		Force: c.Bool("force"),
 	}
@@ -64,8 +64,8 @@ func runSplit(c *cli.Context) error {
 	} else {
 		err = printSplitReports(c.App.Writer, reports, hasShares || cmd.Reset)
 	}
-	isUnconfirmed := func(r agent.SplitReport) bool {
-		return slices.ContainsFunc(r.Nodes, func(n agent.SplitNode) bool { return n.Problem != "" })
+	isUnconfirmed := func(r control.SplitReport) bool {
+		return slices.ContainsFunc(r.Nodes, func(n control.SplitNode) bool { return n.Problem != "" })
 	}
 	if err == nil && c.Bool("strict") && slices.ContainsFunc(reports, isUnconfirmed) {
 		return errors.New("not every load balancer has confirmed the shares")
@@ -73,7 +73,7 @@ func runSplit(c *cli.Context) error {
 	return err
 }
 
-func printSplitReports(out io.Writer, reports []agent.SplitReport, isChange bool) error {
+func printSplitReports(out io.Writer, reports []control.SplitReport, isChange bool) error {
 	w := bufio.NewWriter(out)
 	line := func(text string) { fmt.Fprintln(w, human.Printable(text)) }
 	for i, r := range reports {
@@ -115,7 +115,7 @@ func printSplitReports(out io.Writer, reports []agent.SplitReport, isChange bool
 	return w.Flush()
 }
 
-func describeSplitNode(n agent.SplitNode, isOverridden, isChange bool) string {
+func describeSplitNode(n control.SplitNode, isOverridden, isChange bool) string {
 	text, failure := n.Shares.String(), "not confirmed: "
 	if isOverridden {
 		text += fmt.Sprintf(" (file: %v)", n.File)

@@ -4,16 +4,16 @@ import (
 	"strings"
 	"testing"
 
-	"backhand/agent"
+	"backhand/agent/control"
 )
 
 func TestPrintSplitReports(t *testing.T) {
 	shares, file := map[string]int{"web": 0, "canary": 100}, map[string]int{"web": 95, "canary": 5}
 	var out strings.Builder
-	err := printSplitReports(&out, []agent.SplitReport{{
+	err := printSplitReports(&out, []control.SplitReport{{
 		Route: "shop", Override: shares, By: "ann@www1",
-		Nodes: []agent.SplitNode{{Name: "lb1", Shares: shares, File: file}, {Name: "lb2", Problem: "silent"}},
-		Sides: []agent.SplitSideLoad{{Farm: "canary", Rate: 12, ErrorRate: 0.25, P50: 0.004, P99: 0.12}, {Farm: "web"}},
+		Nodes: []control.SplitNode{{Name: "lb1", Shares: shares, File: file}, {Name: "lb2", Problem: "silent"}},
+		Sides: []control.SplitSideLoad{{Farm: "canary", Rate: 12, ErrorRate: 0.25, P50: 0.004, P99: 0.12}, {Farm: "web"}},
 	}}, true)
 	const want = `route shop: canary=100 web=0, set by ann@www1
   lb1  applied canary=100 web=0 (file: canary=5 web=95)

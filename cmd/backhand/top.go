@@ -11,7 +11,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"backhand/agent"
+	"backhand/agent/control"
 	"backhand/gossip/pace"
 	"backhand/gossip/text/human"
 	"backhand/gossip/text/tabular"
@@ -41,7 +41,7 @@ func topCommand() *cli.Command {
 
 func runTop(c *cli.Context) error {
 	since, w := c.Duration("since"), c.App.Writer
-	q := agent.TopQuery{Minutes: int((since + time.Minute - 1) / time.Minute), Limit: c.Int("limit")}
+	q := control.TopQuery{Minutes: int((since + time.Minute - 1) / time.Minute), Limit: c.Int("limit")}
 	switch {
 	case since < time.Minute || since > 5*time.Minute:
 		return usagef("top: --since must be from 1m to 5m")
@@ -71,7 +71,7 @@ func runTop(c *cli.Context) error {
 
 // watchTop prints reports until ctx is done. On a terminal it redraws the screen, and outlasts a
 // restart of the agent.
-func watchTop(ctx context.Context, c *cli.Context, client *agent.Client, q agent.TopQuery) error {
+func watchTop(ctx context.Context, c *cli.Context, client *control.Client, q control.TopQuery) error {
 	const wipe = "\x1b[H\x1b[2J" // move the cursor home and clear the screen
 	w := c.App.Writer
 	isScreen := supportsEscapeCodes(w) && !c.Bool("json")
@@ -102,7 +102,7 @@ func watchTop(ctx context.Context, c *cli.Context, client *agent.Client, q agent
 	}
 }
 
-func formatTopReport(r agent.TopReport) string {
+func formatTopReport(r control.TopReport) string {
 	count := func(n uint64) string {
 		if r.Estimated && n > 0 {
 			return "~" + strconv.FormatUint(n, 10)
@@ -146,7 +146,7 @@ func formatTopReport(r agent.TopReport) string {
 	}
 	var rows [][]string
 	isHeading := map[int]bool{}
-	addList := func(title string, list []agent.TopRow) {
+	addList := func(title string, list []control.TopRow) {
 		if len(list) > 0 {
 			isHeading[len(rows)] = true
 			rows = append(rows, append([]string{title}, titles...))

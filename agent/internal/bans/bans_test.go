@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"backhand/agent/control"
 )
 
 var parseCases = map[string]string{
@@ -37,7 +39,7 @@ var parseCases = map[string]string{
 
 func TestParse(t *testing.T) {
 	for text, want := range parseCases {
-		p, err := Parse(text)
+		p, err := control.ParseBanNetwork(text)
 		isValid := strings.ContainsAny(want, ".:") // errors quote the input, so they may contain it too
 		if (err == nil) != isValid || (err == nil && Format(p) != want) || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("Parse(%q) = %v, %v; want %s", text, p, err, want)
@@ -50,11 +52,11 @@ func FuzzParse(f *testing.F) {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		p, err := Parse(text)
+		p, err := control.ParseBanNetwork(text)
 		if err != nil {
 			return
 		}
-		if again, err := Parse(Format(p)); again != p {
+		if again, err := control.ParseBanNetwork(Format(p)); again != p {
 			t.Errorf("%v becomes %v, %v", p, again, err)
 		}
 		if _, ok := (&Set{}).With([]Change{{Network: p, IsSet: true}}).Find(p.Addr(), time.Time{}); !ok {

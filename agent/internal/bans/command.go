@@ -8,71 +8,21 @@ import (
 	"slices"
 	"time"
 
+	"backhand/agent/control"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/replicated"
 	"backhand/gossip/text/human"
 )
 
 const (
-	maxBanDuration = 10 * 365 * 24 * time.Hour
 	// unbanMemory is how long an unban is kept if the ban that it lifts is shorter or unknown.
 	unbanMemory = 24 * time.Hour
 
 	bansFullRemedy = "unban some, use shorter bans, or ban networks instead of addresses"
 )
 
-// Package agent has public counterparts of these types, and documents their fields.
-
-// Command bans or unbans an address or network.
-type Command struct {
-	Address    string        `json:"address"`
-	Unban      bool          `json:"unban"`
-	User       string        `json:"user"`
-	Reason     string        `json:"reason"`
-	For        time.Duration `json:"for_ns"`
-	Forever    bool          `json:"forever"`
-	KeepLonger bool          `json:"keep_longer"`
-}
-
-// Check validates the command without knowing the cluster.
-func (c Command) Check() error {
-	if !c.Unban && !c.Forever && (c.For < time.Second || c.For > maxBanDuration) {
-		return errors.New("the duration must be between 1s and 3650d, or forever")
-	}
-	_, err := Parse(c.Address)
-	return err
-}
-
-// Report is the result of a [Command].
-type Report struct {
-	Network   string   `json:"network"`
-	Ban       *Ban     `json:"ban,omitempty"`
-	Changed   bool     `json:"changed"`
-	CoveredBy []string `json:"covered_by,omitempty"`
-	Hosts     []Host   `json:"hosts"`
-	IsLocal   bool     `json:"local,omitempty"`
-	IsBatched bool     `json:"batched,omitempty"`
-}
-
-// Host is the result of a [Command] on one host.
-type Host struct {
-	Name           string `json:"name"`
-	IsLoadBalancer bool   `json:"load_balancer"`
-	Problem        string `json:"problem,omitempty"`
-	Exempt         string `json:"exempt,omitempty"`
-}
-
-// Ban is a banned address or network.
-type Ban struct {
-	Network string    `json:"network"`
-	Expires time.Time `json:"expires,omitzero"`
-	By      string    `json:"by"`
-	Reason  string    `json:"reason"`
-	Note    string    `json:"note,omitempty"`
-}
-
 // Execute applies a command here, and sends the change to all agents that can be reached.
-func (b *List) Execute(ctx context.Context, c Command) (report Report, err error) {
+func (b *List) Execute(ctx context.Context, c control.BanCommand) (report control.BanReport, err error) {
 	if err := c.Check(); err != nil {
 		return report, err
 	}
@@ -81,9 +31,9 @@ func (b *List) Execute(ctx context.Context, c Command) (report Report, err error
 		return report, err
 	}
 	key := Format(network)
-	report = Report{Network: key, IsLocal: !b.opt.Peers.Channel.Enabled(), Hosts: []Host{}}
+	report = control.BanReport{Network: key, IsLocal: !b.opt.Peers.Channel.Enabled(), Hosts: []control.BanHost{}}
 	// The second round supersedes a change that only other agents knew of.
-	var peers []Host
+	var peers []control.BanHost
 	for round, isOutdated := 0, true; round < 2 && isOutdated; round++ {
 		changed, err := b.store(key, c)
 		if err != nil {
@@ -97,7 +47,7 @@ func (b *List) Execute(ctx context.Context, c Command) (report Report, err error
 		peers, isOutdated = b.sender.send(ctx, []string{key})
 	}
 	if !b.opt.Announce {
-		report.Hosts = append(report.Hosts, Host{Name: b.opt.Config().Node.Name, IsLoadBalancer: b.isLoadBalancer()})
+		report.Hosts = append(report.Hosts, control.BanHost{Name: b.opt.Config().Node.Name, IsLoadBalancer: b.isLoadBalancer()})
 	}
 	report.Hosts, report.Ban = append(report.Hosts, peers...), b.find(key)
 	for bits := range network.Bits() {
@@ -109,9 +59,9 @@ func (b *List) Execute(ctx context.Context, c Command) (report Report, err error
 }
 
 // selectNetwork returns the network of a valid command, unless it would ban a node or proxy.
-func (b *List) selectNetwork(c Command) (netip.Prefix, error) {
-	network, _ := Parse(c.Address)
-	single, _ := Parse(c.Address + "/128") // invalid unless Address is an IPv6 address
+func (b *List) selectNetwork(c control.BanCommand) (netip.Prefix, error) {
+	network, _ := control.ParseBanNetwork(c.Address)
+	single, _ := control.ParseBanNetwork(c.Address + "/128") // invalid unless Address is an IPv6 address
 	if c.Unban {
 		ban := b.find(Format(single))
 		if ban != nil && (c.Reason == "" || ban.Reason == human.Truncate(c.Reason, maxBanReason)) {
@@ -132,7 +82,7 @@ func (b *List) selectNetwork(c Command) (netip.Prefix, error) {
 
 // store applies a command to the enforced table and, if keys are enforced, to the shared one. It
 // reports whether a ban has changed.
-func (b *List) store(key string, c Command) (changed bool, err error) {
+func (b *List) store(key string, c control.BanCommand) (changed bool, err error) {
 	b.commandMu.Lock()
 	defer b.commandMu.Unlock()
 	if err := b.opt.CheckRunning(); err != nil && b.isStopped {
@@ -172,7 +122,7 @@ func (b *List) store(key string, c Command) (changed bool, err error) {
 
 // find returns the ban with a key, or nil. It prefers the local table, which is empty unless it is
 // enforced.
-func (b *List) find(key string) *Ban {
+func (b *List) find(key string) *control.Ban {
 	for _, table := range []*replicated.Table{b.local, b.shared.Table} {
 		e, _ := table.Get(key)
 		if !e.IsSet(time.Now()) {
@@ -182,7 +132,7 @@ func (b *List) find(key string) *Ban {
 		if !ok {
 			continue
 		}
-		ban := &Ban{Network: key, By: human.Printable(e.By), Reason: reason}
+		ban := &control.Ban{Network: key, By: human.Printable(e.By), Reason: reason}
 		if !e.Expires.IsZero() { // the wall clock may have been stepped since
 			ban.Expires = time.Now().Add(time.Until(e.Expires)).Round(time.Second)
 		}
@@ -197,14 +147,14 @@ func (b *List) find(key string) *Ban {
 }
 
 // All returns the bans that this agent knows, sorted by address.
-func (b *List) All() []*Ban {
+func (b *List) All() []*control.Ban {
 	b.refreshProtected()
 	var networks []netip.Prefix
 	for _, c := range banChanges(slices.Concat(b.local.List(time.Now()), b.shared.List(time.Now()))) {
 		networks = append(networks, c.Network)
 	}
 	slices.SortFunc(networks, netip.Prefix.Compare)
-	all := []*Ban{}
+	all := []*control.Ban{}
 	for _, network := range slices.Compact(networks) {
 		if ban := b.find(Format(network)); ban != nil {
 			all = append(all, ban)

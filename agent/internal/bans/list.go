@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"backhand/agent/config"
+	"backhand/agent/control"
 	"backhand/agent/internal/cluster"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/replicated"
@@ -161,7 +162,7 @@ func (b *List) selectTable() {
 // parseBan returns the network and reason of an entry. It fails for a network that no host may
 // ban, and for values of later versions.
 func parseBan(e replicated.Entry) (network netip.Prefix, reason string, ok bool) {
-	network, err := Parse(e.Key)
+	network, err := control.ParseBanNetwork(e.Key)
 	if err != nil || Format(network) != e.Key {
 		return netip.Prefix{}, "", false
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"backhand/agent/config"
+	"backhand/agent/control"
 	"backhand/agent/internal/channel"
 	"backhand/agent/internal/cluster"
 	"backhand/agent/internal/component"
@@ -54,7 +55,7 @@ func startList(t *testing.T, dir *statedir.Dir) testList {
 	return testList{b, t, componenttest.Run(t, cfg, b)}
 }
 
-func (b testList) execute(c Command) {
+func (b testList) execute(c control.BanCommand) {
 	b.t.Helper()
 	if _, err := b.Execute(b.t.Context(), c); err != nil {
 		b.t.Fatal(err)
@@ -78,7 +79,7 @@ func TestBanSurvivesClockStepAndNewProcess(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				dir := openStateDir(t)
 				old := startList(t, dir)
-				old.execute(Command{Address: "203.0.113.7", For: time.Hour})
+				old.execute(control.BanCommand{Address: "203.0.113.7", For: time.Hour})
 				if name == "restart after a failed upgrade" {
 					old.components.HandOver(nil)()
 				}
@@ -100,9 +101,9 @@ func TestOldProcessDoesNotOverwriteBans(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := openStateDir(t)
 		old := startList(t, dir)
-		old.execute(Command{Address: "203.0.113.7", For: time.Hour})
+		old.execute(control.BanCommand{Address: "203.0.113.7", For: time.Hour})
 		old.components.HandOver(nil)
-		startList(t, dir).execute(Command{Address: "203.0.113.8", For: time.Hour})
+		startList(t, dir).execute(control.BanCommand{Address: "203.0.113.8", For: time.Hour})
 		old.components.Stop()
 		startList(t, dir).checkBanned("203.0.113.8", true)
 	})

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"backhand/agent/control"
 	"backhand/agent/internal/cluster"
 	"backhand/agent/internal/replicated"
 	"backhand/gossip/node"
@@ -146,7 +147,7 @@ func (s *sender) takeBatch() (keys []string) {
 
 // send sends the shared entries of the keys to all peers, merges any newer ones from their
 // responses, and returns the results sorted by name. isOutdated is set if a peer had a newer one.
-func (s *sender) send(ctx context.Context, keys []string) (hosts []Host, isOutdated bool) {
+func (s *sender) send(ctx context.Context, keys []string) (hosts []control.BanHost, isOutdated bool) {
 	var update banUpdate
 	for _, key := range keys {
 		if e, exists := s.list.shared.Get(key); exists {
@@ -167,7 +168,7 @@ func (s *sender) send(ctx context.Context, keys []string) (hosts []Host, isOutda
 		_ = s.list.shared.Merge(r.Answer.Newer...) // after an error, notes cause an exchange
 		hosts, isOutdated = append(hosts, describeReply(r)), isOutdated || len(r.Answer.Newer) > 0
 	}
-	slices.SortFunc(hosts, func(a, b Host) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortFunc(hosts, func(a, b control.BanHost) int { return strings.Compare(a.Name, b.Name) })
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	maps.DeleteFunc(s.missed, func(_ node.ID, m missedMessages) bool { return time.Since(m.last) > 2*banSkipTime })
@@ -176,8 +177,8 @@ func (s *sender) send(ctx context.Context, keys []string) (hosts []Host, isOutda
 
 var errSkipped = errors.New("no answer to the last messages; it catches up when it returns")
 
-func describeReply(r cluster.Reply[banReceipt]) Host {
-	h := Host{Name: r.Node.Name, IsLoadBalancer: r.Answer.IsLoadBalancer, Exempt: r.Answer.Exempt}
+func describeReply(r cluster.Reply[banReceipt]) control.BanHost {
+	h := control.BanHost{Name: r.Node.Name, IsLoadBalancer: r.Answer.IsLoadBalancer, Exempt: r.Answer.Exempt}
 	switch {
 	case r.Err != nil:
 		h.IsLoadBalancer, h.Problem = cluster.MayBeLoadBalancer(r.Node), cluster.ExplainTableError(banMessage, r.Err).Error()

@@ -6,6 +6,8 @@ import (
 	"net/netip"
 	"slices"
 	"time"
+
+	"backhand/agent/control"
 )
 
 // numShards limits the part of a set that a change has to copy.
@@ -24,7 +26,7 @@ type Set struct {
 
 // Change adds, replaces or removes a ban.
 type Change struct {
-	Network netip.Prefix // from [Parse]
+	Network netip.Prefix // from [control.ParseBanNetwork]
 	IsSet   bool
 	Expires time.Time // zero for never
 }
@@ -42,7 +44,7 @@ func (s *Set) Len() int { return s.size }
 
 // Find returns the widest ban that covers a client.
 func (s *Set) Find(client netip.Addr, now time.Time) (netip.Prefix, bool) {
-	client = normalize(client)
+	client = control.NormalizeAddr(client)
 	for _, bits := range s.lengths[familyOf(client)] {
 		p, _ := client.Prefix(bits) // an invalid prefix is in no shard
 		if expires, ok := s.shards[shardOf(p)][p]; ok && !hasExpired(expires, now) {

@@ -11,6 +11,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"backhand/agent/control"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/deploy/rollout"
 	"backhand/gossip/node"
@@ -21,41 +22,8 @@ import (
 // /deploy/progress. Both can be repeated after a restart or an upgrade of the agent. The field
 // names are part of the protocol.
 
-// Attachment begins a deployment, or reconnects its command.
-type Attachment struct {
-	Request rollout.Request `json:"Request"`
-	Resume  bool            `json:"Resume"`
-}
-
-// Poll reports the state of the command.
-type Poll struct {
-	ID      uint64 `json:"ID"`
-	Ended   bool   `json:"Ended"`   // the program has ended
-	Problem string `json:"Problem"` // why it failed
-}
-
-// Progress is the response to a Poll.
-type Progress struct {
-	Step    rollout.Step `json:"Step"`
-	Reason  string       `json:"Reason"`  // what the step is waiting for
-	Error   string       `json:"Error"`   // why the deployment did not succeed
-	Retreat string       `json:"Retreat"` // why the host is returning without having run the program
-	Drained bool         `json:"Drained"` // the host is out of service in the farms of the deployment
-
-	Warnings []string `json:"Warnings,omitempty"`
-
-	HasVerdicts bool            `json:"HasVerdicts,omitempty"` // always set, for the command of release 1.10
-	Verdict     rollout.Verdict `json:"Verdict,omitempty"`
-	Evidence    string          `json:"Evidence,omitempty"` // for Verdict
-
-	Pages []string `json:"Pages,omitempty"` // the results of serve.check_pages so far
-}
-
 // maxDeployProblem limits the description of a program's failure, in bytes.
 const maxDeployProblem = 200
-
-// StepJudging describes a deployment whose host is back in service, and has no verdict yet.
-const StepJudging = "judging the release by its requests"
 
 var (
 	errDeploymentEnding = errors.New("the previous deployment on this host has not ended yet")
@@ -71,7 +39,7 @@ func IsTransient(err error) bool {
 
 // Attach begins or resumes the deployment of a command. It calls attached once that has succeeded,
 // and then blocks until ctx is done or the Deployer has stopped.
-func (d *Deployer) Attach(ctx context.Context, q Attachment, attached func()) error {
+func (d *Deployer) Attach(ctx context.Context, q control.DeployAttachment, attached func()) error {
 	h, err := d.addCommand(q)
 	if err != nil {
 		return err
@@ -88,7 +56,7 @@ func (d *Deployer) Attach(ctx context.Context, q Attachment, attached func()) er
 	return nil
 }
 
-func (d *Deployer) addCommand(q Attachment) (*deployment, error) {
+func (d *Deployer) addCommand(q control.DeployAttachment) (*deployment, error) {
 	var localRoutes []string
 	if !q.Request.InPlace {
 		localRoutes = d.opt.DescribeLocalRoutes(q.Request.Farm)
@@ -144,7 +112,7 @@ func (d *Deployer) checkRoom(farm string) error {
 		case h.commands > 0 && h.Error == "" && (h.IsActive() || h.Verdict == rollout.Pending):
 			step := h.Step.String()
 			if !h.IsActive() {
-				step = StepJudging
+				step = control.StepJudging
 			}
 			return fmt.Errorf("%s is already deploying on this host (%s): wait for that command, or interrupt it",
 				h.Request.User, describeDeployment(h.Request.Version, step))
@@ -216,15 +184,15 @@ func (d *Deployer) checkSaved() error {
 
 // Poll applies the command's report. The step becomes Running only here, so that a command that
 // dies before its poll leaves the host in service.
-func (d *Deployer) Poll(q Poll) (Progress, error) {
+func (d *Deployer) Poll(q control.DeployPoll) (control.DeployProgress, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	h, now := d.findDeployment(q.ID), time.Now()
 	if err := d.checkWritable(); err != nil {
-		return Progress{}, err
+		return control.DeployProgress{}, err
 	}
 	if h == nil {
-		return Progress{}, errDeploymentLost
+		return control.DeployProgress{}, errDeploymentLost
 	}
 	switch {
 	case h.Step == rollout.Running && q.Ended:
@@ -245,7 +213,7 @@ func (d *Deployer) Poll(q Poll) (Progress, error) {
 		h.Start(now)
 		d.commitStep()
 	}
-	return Progress{
+	return control.DeployProgress{
 		Step: h.Step, Reason: h.Delay.String(), Error: h.Error,
 		Drained: d.nodeState() == node.Draining || h.Step == rollout.Failed, Retreat: h.Retreat,
 		Warnings:    slices.Concat(h.warnings, h.Warnings, d.describeStoppedFarms(h)),

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"backhand/agent/config"
+	"backhand/agent/control"
 	"backhand/agent/internal/cluster"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/redact"
@@ -68,7 +69,7 @@ func (c *Component) Prepare(_, cfg *config.Config) (component.Change, error) {
 	}}, nil
 }
 
-func (c *Component) answerErrors(q FailureQuery) (FailureAnswer, error) {
+func (c *Component) answerErrors(q control.FailureQuery) (FailureAnswer, error) {
 	recorder, cfg := c.recorder.Load(), c.opt.Config()
 	if recorder == nil {
 		return FailureAnswer{}, errOff
@@ -76,7 +77,7 @@ func (c *Component) answerErrors(q FailureQuery) (FailureAnswer, error) {
 	return redact.Value(cfg, recorder.Failures(q, cfg.Node.Name, time.Now())), nil
 }
 
-func (c *Component) answerTop(q TopQuery) (TopAnswer, error) {
+func (c *Component) answerTop(q control.TopQuery) (TopAnswer, error) {
 	recorder := c.recorder.Load()
 	if recorder == nil {
 		return TopAnswer{}, errOff
@@ -85,14 +86,14 @@ func (c *Component) answerTop(q TopQuery) (TopAnswer, error) {
 }
 
 // CollectErrors returns the failed requests of all agents that can be reached.
-func (c *Component) CollectErrors(ctx context.Context, q FailureQuery) (FailureReport, error) {
-	q = q.Scrubbed()
+func (c *Component) CollectErrors(ctx context.Context, q control.FailureQuery) (control.FailureReport, error) {
+	q = scrubQuery(q)
 	replies := collectReplies(ctx, &c.opt, errorsMessage, q, c.answerErrors)
 	return MergeFailures(q, replies, time.Now()), nil
 }
 
 // CollectTop returns the leading paths and clients of all load balancers that can be reached.
-func (c *Component) CollectTop(ctx context.Context, q TopQuery) (TopReport, error) {
+func (c *Component) CollectTop(ctx context.Context, q control.TopQuery) (control.TopReport, error) {
 	return MergeTop(q, collectReplies(ctx, &c.opt, topMessage, q, c.answerTop)), nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"backhand/agent/control"
 	"backhand/proxy"
 )
 
@@ -126,7 +127,7 @@ func (l *failureList) hasDropped(seconds float64, now time.Duration) bool {
 }
 
 // list returns all failures, and the time for which the list has no gaps.
-func (l *failureList) list(self string, c class, now time.Duration) (all []Failure, complete time.Duration) {
+func (l *failureList) list(self string, c class, now time.Duration) (all []control.Failure, complete time.Duration) {
 	l.mu.Lock()
 	slots := slices.Clone(l.slots)
 	groups := slices.Clone(l.groups)
@@ -139,7 +140,7 @@ func (l *failureList) list(self string, c class, now time.Duration) (all []Failu
 		for i, n := g.oldest, 0; n < g.size; i, n = slots[i].next, n+1 {
 			s := &slots[i]
 			text, e := string(s.text[:s.ends[4]]), s.ends
-			f := Failure{
+			f := control.Failure{
 				Age: (now - s.start).Seconds(), Took: s.took.Seconds(), Class: classes[c].name, Hop: g.hop,
 				ID: text[:e[0]], Method: text[e[0]:e[1]], Host: text[e[1]:e[2]], Path: text[e[2]:e[3]], Error: text[e[3]:],
 				Route: g.route, Farm: g.farm, Member: g.member, Status: g.status, Reason: g.reason, Attempts: s.attempts,

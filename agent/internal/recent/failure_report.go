@@ -6,23 +6,17 @@ import (
 	"slices"
 	"time"
 
+	"backhand/agent/control"
 	"backhand/gossip/text/human"
 )
 
 // Reply is the answer of one host, or the reason why there is none.
 type Reply[T any] struct {
-	Host
+	control.QueriedHost
 	Answer   T
 	Received time.Time
 	// IsFront is true if the host may be a load balancer.
 	IsFront bool
-}
-
-// FailureReport lists the failed requests of a cluster.
-type FailureReport struct {
-	Failures []Failure `json:"errors"`  // oldest first
-	Omitted  int       `json:"omitted"` // matches beyond the limit
-	Hosts    []Host    `json:"hosts"`
 }
 
 // MergeFailures combines the replies to q into one entry per request.
@@ -30,21 +24,21 @@ type FailureReport struct {
 // A member's record without a load balancer's usually belongs to a request that was retried with
 // success. It is therefore listed only if a load balancer did not answer, or if q asks for a
 // particular request or for everything, and no load balancer has omitted any.
-func MergeFailures(q FailureQuery, replies []Reply[FailureAnswer], now time.Time) FailureReport {
-	var report FailureReport
-	var all, hops []Failure
+func MergeFailures(q control.FailureQuery, replies []Reply[FailureAnswer], now time.Time) control.FailureReport {
+	var report control.FailureReport
+	var all, hops []control.Failure
 	listsHops := false
 	for _, r := range replies {
-		r.Host.Complete = map[string]float64{}
+		r.QueriedHost.Complete = map[string]float64{}
 		for _, c := range classes {
 			if seconds, ok := r.Answer.Complete[c.name]; ok {
-				r.Host.Complete[c.name] = seconds
+				r.QueriedHost.Complete[c.name] = seconds
 			}
 			if slices.Contains(r.Answer.Dropped, c.name) {
-				r.Host.Dropped = append(r.Host.Dropped, c.name)
+				r.QueriedHost.Dropped = append(r.QueriedHost.Dropped, c.name)
 			}
 		}
-		report.Hosts, report.Omitted = append(report.Hosts, r.Host), report.Omitted+r.Answer.Omitted
+		report.Hosts, report.Omitted = append(report.Hosts, r.QueriedHost), report.Omitted+r.Answer.Omitted
 		listsHops = listsHops || (r.IsFront && r.Problem != "")
 		for _, f := range r.Answer.Failures {
 			f.Node = r.Name
@@ -68,7 +62,7 @@ func MergeFailures(q FailureQuery, replies []Reply[FailureAnswer], now time.Time
 	for i, f := range all {
 		byID[f.ID] = append(byID[f.ID], i)
 	}
-	slices.SortStableFunc(hops, func(a, b Failure) int { return cmp.Compare(a.Age, b.Age) })
+	slices.SortStableFunc(hops, func(a, b control.Failure) int { return cmp.Compare(a.Age, b.Age) })
 	for _, hop := range hops {
 		switch same := byID[hop.ID]; {
 		case hop.ID != "" && len(same) > 0:
@@ -80,7 +74,7 @@ func MergeFailures(q FailureQuery, replies []Reply[FailureAnswer], now time.Time
 			byID[hop.ID], all = append(same, len(all)), append(all, hop)
 		}
 	}
-	report.Failures = selectFailures(all, q.limit())
+	report.Failures = selectFailures(all, limitOf(q))
 	report.Omitted += len(all) - len(report.Failures)
 	return report
 }

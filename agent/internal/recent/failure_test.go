@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"backhand/agent/control"
 	"backhand/gossip/node"
 	"backhand/proxy"
 )
@@ -35,7 +36,7 @@ func failedOutcome(at time.Duration, id string, status int, reason string) *prox
 	return o
 }
 
-func listIDs(failures []Failure) string {
+func listIDs(failures []control.Failure) string {
 	var ids []string
 	for _, f := range failures {
 		ids = append(ids, f.ID)
@@ -56,7 +57,7 @@ func TestFailureFilters(t *testing.T) {
 		o.Start = testStart.Add(time.Duration(i) * time.Second)
 		r.Record(o)
 	}
-	for q, want := range map[FailureQuery]string{
+	for q, want := range map[control.FailureQuery]string{
 		{}:                                  "other-0123 app cut denied",
 		{All: true}:                         "other-0123 app cut denied missing gone stalled",
 		{ID: "missing"}:                     "missing",
@@ -73,7 +74,7 @@ func TestFailureFilters(t *testing.T) {
 		{URL: "b.test/go"}:                  "",
 		{URL: "https://u:p@a.test/app?q=2"}: "app",
 	} {
-		if got := listIDs(r.Failures(q.Scrubbed(), "lb", testStart.Add(10*time.Second)).Failures); got != want {
+		if got := listIDs(r.Failures(scrubQuery(q), "lb", testStart.Add(10*time.Second)).Failures); got != want {
 			t.Errorf("%+v: got %q, want %q", q, got, want)
 		}
 	}
@@ -91,7 +92,7 @@ func TestFloodsDoNotDisplaceRareFailures(t *testing.T) {
 		r.Record(failedOutcome(at, "limited", 429, "rate"))
 		r.Record(failedOutcome(at, "varied", 400+i%99, ""))
 	}
-	answer := r.Failures(FailureQuery{}, "lb", testStart.Add(5*time.Second))
+	answer := r.Failures(control.FailureQuery{}, "lb", testStart.Add(5*time.Second))
 	ids := strings.Fields(listIDs(answer.Failures))
 	for _, want := range []string{"rare", "denied", "noisy4999"} {
 		if !slices.Contains(ids, want) {
@@ -103,7 +104,7 @@ func TestFloodsDoNotDisplaceRareFailures(t *testing.T) {
 	}
 
 	r.Record(failedOutcome(staleAge+time.Second, "new", 500, ""))
-	if got := r.Failures(FailureQuery{ID: "rare"}, "lb", testStart).Failures; len(got) > 0 {
+	if got := r.Failures(control.FailureQuery{ID: "rare"}, "lb", testStart).Failures; len(got) > 0 {
 		t.Error("a stale failure outlasts newer ones")
 	}
 }
@@ -117,8 +118,8 @@ func TestMergeFailures(t *testing.T) {
 			o.Start, o.Hop = o.Start.Add(skew), hop
 			r.Record(o)
 		}
-		answer := r.Failures(FailureQuery{}, name, testStart.Add(skew+time.Minute))
-		return Reply[FailureAnswer]{Host: Host{Name: name}, Answer: answer, Received: testStart.Add(time.Minute)}
+		answer := r.Failures(control.FailureQuery{}, name, testStart.Add(skew+time.Minute))
+		return Reply[FailureAnswer]{QueriedHost: control.QueriedHost{Name: name}, Answer: answer, Received: testStart.Add(time.Minute)}
 	}
 	replies := []Reply[FailureAnswer]{
 		reply("lb1", time.Hour, false, failedOutcome(time.Second, "a", 502, "closed"), failedOutcome(30*time.Second, "a", 500, "")),
@@ -126,7 +127,7 @@ func TestMergeFailures(t *testing.T) {
 		reply("www1", 5*time.Hour, true, failedOutcome(time.Second, "a", 502, "closed"), failedOutcome(3*time.Second, "retried", 503, "busy")),
 	}
 	now := testStart.Add(time.Minute + time.Second)
-	got := MergeFailures(FailureQuery{}, replies, now).Failures
+	got := MergeFailures(control.FailureQuery{}, replies, now).Failures
 	if listIDs(got) != "a b%1B a" || len(got[0].Hops) != 1 || got[0].Hops[0].Node != "www1" || got[2].Hops != nil {
 		t.Fatalf("got %+v", got)
 	}
@@ -134,11 +135,11 @@ func TestMergeFailures(t *testing.T) {
 		t.Errorf("the time is off by %v", d)
 	}
 	const withHops = "a b%1B retried a"
-	if got := listIDs(MergeFailures(FailureQuery{All: true}, replies, now).Failures); got != withHops {
+	if got := listIDs(MergeFailures(control.FailureQuery{All: true}, replies, now).Failures); got != withHops {
 		t.Errorf("with All: got %q", got)
 	}
-	replies = append(replies, Reply[FailureAnswer]{Host: Host{Name: "lb3", Problem: "silent"}, IsFront: true})
-	if got := listIDs(MergeFailures(FailureQuery{}, replies, now).Failures); got != withHops {
+	replies = append(replies, Reply[FailureAnswer]{QueriedHost: control.QueriedHost{Name: "lb3", Problem: "silent"}, IsFront: true})
+	if got := listIDs(MergeFailures(control.FailureQuery{}, replies, now).Failures); got != withHops {
 		t.Errorf("without a load balancer's answer: got %q", got)
 	}
 }
@@ -148,7 +149,7 @@ func TestSinceAppliesToTheEndOfARequest(t *testing.T) {
 	r := NewRecorder(start)
 	r.Record(&proxy.Outcome{Start: start, Took: time.Minute, Status: 504, Target: "/"})
 	for since, want := range map[float64]int{5: 0, 30: 1} {
-		if got := r.Failures(FailureQuery{Since: since}, "lb", start.Add(70*time.Second)); len(got.Failures) != want {
+		if got := r.Failures(control.FailureQuery{Since: since}, "lb", start.Add(70*time.Second)); len(got.Failures) != want {
 			t.Errorf("in the last %v s: %d failures, want %d", since, len(got.Failures), want)
 		}
 	}
@@ -164,7 +165,7 @@ func TestLongHangIsCountedAndItsGapReported(t *testing.T) {
 		r.Record(o)
 	}
 	for since, want := range map[float64]string{0: "abandoned", 160: "abandoned", 158: ""} {
-		q := FailureQuery{Since: since, All: true}
+		q := control.FailureQuery{Since: since, All: true}
 		report := MergeFailures(q, []Reply[FailureAnswer]{{Answer: r.Failures(q, "lb", now), Received: now}}, now)
 		if got := strings.Join(report.Hosts[0].Dropped, " "); got != want {
 			t.Errorf("in the last %v s: dropped %q, want %q", since, got, want)

@@ -94,19 +94,4 @@ func classify(o *proxy.Outcome) class {
 	return rejected
 }
 
-// Host is an agent that was asked.
-type Host struct {
-	Name string `json:"name"`
-	// Problem says why the host did not answer. It is "" if it did.
-	Problem string `json:"problem,omitempty"`
-	// Complete has, for each class of failures, the number of seconds back to which the host's list
-	// has no gaps. Only 'backhand errors' sets it.
-	Complete map[string]float64 `json:"complete_seconds,omitempty"`
-	// Dropped has the classes whose lists were too short for the query's period.
-	Dropped []string `json:"dropped,omitempty"`
-	// Partial is the number of seconds that a load balancer has counted, if that is less than the
-	// report's period, as after a restart. Only 'backhand top' sets it.
-	Partial float64 `json:"partial_seconds,omitempty"`
-}
-
 func toDuration(seconds float64) time.Duration { return time.Duration(seconds * float64(time.Second)) }

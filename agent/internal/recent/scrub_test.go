@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"backhand/agent/control"
 	"backhand/gossip/node"
 )
 
@@ -92,8 +93,8 @@ func FuzzRecord(f *testing.F) {
 			o.Err = errors.New("GET /a?" + secret + " " + rest)
 			r.Record(o)
 		}
-		failures := r.Failures(FailureQuery{}, "lb", testStart)
-		text, err := json.Marshal([]any{failures, r.Top(TopQuery{}, testStart)})
+		failures := r.Failures(control.FailureQuery{}, "lb", testStart)
+		text, err := json.Marshal([]any{failures, r.Top(control.TopQuery{}, testStart)})
 		if err != nil || len(failures.Failures) != 3 || strings.Contains(string(text), secret) {
 			t.Errorf("error %v, stored %s", err, text)
 		}

@@ -1,6 +1,10 @@
 package recent
 
-import "hash/maphash"
+import (
+	"hash/maphash"
+
+	"backhand/agent/control"
+)
 
 const (
 	numMinutes  = 6 // the current minute and five complete ones
@@ -143,7 +147,7 @@ func (t *table) clearMinute(minute int) {
 }
 
 // rows returns the sums over the given minutes of all keys with requests.
-func (t *table) rows(minutes []int) (rows []Row) {
+func (t *table) rows(minutes []int) (rows []control.TopRow) {
 	for s := range t.entries {
 		for i := range t.entries[s] {
 			e := &t.entries[s][i]

@@ -6,43 +6,23 @@ import (
 	"strings"
 	"time"
 
+	"backhand/agent/control"
 	"backhand/gossip/text/human"
 )
 
-// MaxMinutes is the longest period of a TopQuery.
+// MaxMinutes is the longest period of a control.TopQuery.
 const MaxMinutes = numMinutes - 1
 
-// TopQuery asks for the statistics of paths and clients.
-type TopQuery struct {
-	// Minutes is the number of complete minutes, from 1 to 5, that precede the current one. Default 5.
-	Minutes int `json:"minutes,omitempty"`
-	Limit   int `json:"limit,omitempty"` // rows per list; default 10
-}
-
-// Row has the statistics of a path or client. Latency is the time to the response headers.
-type Row struct {
-	Name         string  `json:"name"` // host and path, or address
-	Requests     uint64  `json:"requests"`
-	Rate         float64 `json:"requests_per_second"`
-	Errors       uint64  `json:"errors"`        // 5xx, and responses that were cut off
-	ClientErrors uint64  `json:"client_errors"` // 4xx
-	Timed        uint64  `json:"timed"`         // the requests with a latency; streams have none
-	Mean         float64 `json:"mean_seconds"`
-	Max          float64 `json:"max_seconds"`
-	// Abandoned counts the requests whose clients left during a hang. They are not Errors.
-	Abandoned uint64 `json:"abandoned,omitempty"`
-}
-
-func (c counts) row(name string) Row {
-	return Row{
+func (c counts) row(name string) control.TopRow {
+	return control.TopRow{
 		Name: name, Requests: uint64(c.requests), Errors: uint64(c.errors), ClientErrors: uint64(c.clientErrors),
 		Timed: uint64(c.timed), Mean: c.waitSum / float64(max(c.timed, 1)), Max: float64(c.maxWait),
 		Abandoned: uint64(c.abandoned),
 	}
 }
 
-// add adds a row that covers the given number of seconds.
-func (r *Row) add(o Row, seconds float64) {
+// addRow adds to r a row that covers the given number of seconds.
+func addRow(r *control.TopRow, o control.TopRow, seconds float64) {
 	r.Requests = r.Requests + o.Requests
 	r.Errors = r.Errors + o.Errors
 	r.ClientErrors = r.ClientErrors + o.ClientErrors
@@ -54,18 +34,18 @@ func (r *Row) add(o Row, seconds float64) {
 	}
 }
 
-// TopAnswer is one agent's answer to a TopQuery. It has all rows, because a path can lead in the
+// TopAnswer is one agent's answer to a control.TopQuery. It has all rows, because a path can lead in the
 // cluster without leading on any load balancer.
 type TopAnswer struct {
-	Seconds   float64 `json:"seconds"`
-	Estimated bool    `json:"estimated"`
-	Total     Row     `json:"total"`
-	Paths     []Row   `json:"paths"`
-	Clients   []Row   `json:"clients"`
+	Seconds   float64          `json:"seconds"`
+	Estimated bool             `json:"estimated"`
+	Total     control.TopRow   `json:"total"`
+	Paths     []control.TopRow `json:"paths"`
+	Clients   []control.TopRow `json:"clients"`
 }
 
 // Top returns the statistics of the requests that this agent received from clients.
-func (r *Recorder) Top(q TopQuery, now time.Time) TopAnswer {
+func (r *Recorder) Top(q control.TopQuery, now time.Time) TopAnswer {
 	t, elapsed := &r.traffic, now.Sub(r.start)
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -86,37 +66,23 @@ func (r *Recorder) Top(q TopQuery, now time.Time) TopAnswer {
 	return answer
 }
 
-// TopReport has the leading paths and clients of all load balancers.
-type TopReport struct {
-	Seconds float64 `json:"seconds"` // the longest period that a load balancer covers
-	// Estimated is true if requests were sampled, or if there were too many paths or clients to
-	// count all.
-	Estimated bool   `json:"estimated"`
-	Total     Row    `json:"total"`
-	Busiest   []Row  `json:"busiest"`
-	Slowest   []Row  `json:"slowest"` // by mean latency
-	Failing   []Row  `json:"failing"`
-	Clients   []Row  `json:"clients"`
-	Hosts     []Host `json:"hosts"`
-}
-
 // MergeTop adds up the replies to q.
-func MergeTop(q TopQuery, replies []Reply[TopAnswer]) TopReport {
-	var report TopReport
-	paths, clients := map[string]Row{}, map[string]Row{}
-	addRows := func(sums map[string]Row, rows []Row, seconds float64) {
+func MergeTop(q control.TopQuery, replies []Reply[TopAnswer]) control.TopReport {
+	var report control.TopReport
+	paths, clients := map[string]control.TopRow{}, map[string]control.TopRow{}
+	addRows := func(sums map[string]control.TopRow, rows []control.TopRow, seconds float64) {
 		for _, row := range rows {
 			sum := sums[row.Name]
-			sum.add(row, seconds)
+			addRow(&sum, row, seconds)
 			sums[row.Name] = sum
 		}
 	}
 	for _, r := range replies {
 		a := r.Answer
-		report.Hosts = append(report.Hosts, r.Host)
+		report.Hosts = append(report.Hosts, r.QueriedHost)
 		if a.Total.Requests > 0 {
 			report.Seconds, report.Estimated = max(report.Seconds, a.Seconds), report.Estimated || a.Estimated
-			report.Total.add(a.Total, a.Seconds)
+			addRow(&report.Total, a.Total, a.Seconds)
 			addRows(paths, a.Paths, a.Seconds)
 			addRows(clients, a.Clients, a.Seconds)
 		}
@@ -129,20 +95,20 @@ func MergeTop(q TopQuery, replies []Reply[TopAnswer]) TopReport {
 		}
 	}
 	limit := max(cmp.Or(q.Limit, 10), 1)
-	byRequests := func(r Row) float64 { return float64(r.Requests) }
+	byRequests := func(r control.TopRow) float64 { return float64(r.Requests) }
 	report.Busiest, report.Clients = rankRows(paths, limit, byRequests), rankRows(clients, limit, byRequests)
 	report.Slowest = rankSlowest(paths, limit)
-	report.Failing = rankRows(paths, limit, func(r Row) float64 { return float64(r.Errors + r.Abandoned) })
+	report.Failing = rankRows(paths, limit, func(r control.TopRow) float64 { return float64(r.Errors + r.Abandoned) })
 	return report
 }
 
 // rankSlowest returns the paths with the highest mean latency. A crawler requests many paths once,
 // so those get only a fifth of the rows, unless all paths are like that.
-func rankSlowest(paths map[string]Row, limit int) []Row {
-	rows := rankRows(paths, len(paths), func(r Row) float64 { return r.Mean })
-	if slices.ContainsFunc(rows, func(r Row) bool { return r.Timed > 1 }) {
+func rankSlowest(paths map[string]control.TopRow, limit int) []control.TopRow {
+	rows := rankRows(paths, len(paths), func(r control.TopRow) float64 { return r.Mean })
+	if slices.ContainsFunc(rows, func(r control.TopRow) bool { return r.Timed > 1 }) {
 		singles := 0
-		rows = slices.DeleteFunc(rows, func(r Row) bool {
+		rows = slices.DeleteFunc(rows, func(r control.TopRow) bool {
 			if r.Timed > 1 {
 				return false
 			}
@@ -154,15 +120,15 @@ func rankSlowest(paths map[string]Row, limit int) []Row {
 }
 
 // rankRows returns the rows with the highest positive scores.
-func rankRows(all map[string]Row, limit int, score func(Row) float64) []Row {
-	rows := []Row{}
+func rankRows(all map[string]control.TopRow, limit int, score func(control.TopRow) float64) []control.TopRow {
+	rows := []control.TopRow{}
 	for name, row := range all {
 		row.Name = human.Printable(name)
 		if score(row) > 0 {
 			rows = append(rows, row)
 		}
 	}
-	slices.SortFunc(rows, func(a, b Row) int {
+	slices.SortFunc(rows, func(a, b control.TopRow) int {
 		return cmp.Or(cmp.Compare(score(b), score(a)), strings.Compare(a.Name, b.Name))
 	})
 	return rows[:min(limit, len(rows))]

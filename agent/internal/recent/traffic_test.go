@@ -11,22 +11,23 @@ import (
 	"time"
 	"unsafe"
 
+	"backhand/agent/control"
 	"backhand/proxy"
 )
 
-func mergeTop(now time.Duration, recorders ...*Recorder) TopReport {
+func mergeTop(now time.Duration, recorders ...*Recorder) control.TopReport {
 	var replies []Reply[TopAnswer]
 	for _, r := range recorders {
-		replies = append(replies, Reply[TopAnswer]{Answer: r.Top(TopQuery{}, testStart.Add(now))})
+		replies = append(replies, Reply[TopAnswer]{Answer: r.Top(control.TopQuery{}, testStart.Add(now))})
 	}
-	return MergeTop(TopQuery{}, replies)
+	return MergeTop(control.TopQuery{}, replies)
 }
 
-func findRow(rows []Row, name string) Row {
-	if i := slices.IndexFunc(rows, func(r Row) bool { return r.Name == name }); i >= 0 {
+func findRow(rows []control.TopRow, name string) control.TopRow {
+	if i := slices.IndexFunc(rows, func(r control.TopRow) bool { return r.Name == name }); i >= 0 {
 		return rows[i]
 	}
-	return Row{}
+	return control.TopRow{}
 }
 
 // uniqueWord returns a distinct word for each n, which is not grouped as an identifier.
@@ -40,9 +41,9 @@ func uniqueWord(n int) string {
 
 func TestRestartedLoadBalancerIsMarked(t *testing.T) {
 	reply := func(isFront bool, seconds float64) Reply[TopAnswer] {
-		return Reply[TopAnswer]{IsFront: isFront, Answer: TopAnswer{Seconds: seconds, Total: Row{Requests: 1}}}
+		return Reply[TopAnswer]{IsFront: isFront, Answer: TopAnswer{Seconds: seconds, Total: control.TopRow{Requests: 1}}}
 	}
-	report := MergeTop(TopQuery{}, []Reply[TopAnswer]{reply(true, 359), reply(true, 301), reply(true, 7), reply(false, 7)})
+	report := MergeTop(control.TopQuery{}, []Reply[TopAnswer]{reply(true, 359), reply(true, 301), reply(true, 7), reply(false, 7)})
 	for i, want := range []float64{0, 0, 7, 0} {
 		if got := report.Hosts[i].Partial; got != want {
 			t.Errorf("host %d: got a partial period of %v s, want %v", i, got, want)
@@ -82,7 +83,7 @@ func TestCountingIsExactAgainAfterABurst(t *testing.T) {
 	for i := range 10 {
 		r.Record(newOutcome(2*time.Minute+time.Duration(i), "/quiet"))
 	}
-	if got := r.Top(TopQuery{Minutes: 1}, testStart.Add(150*time.Second)); got.Estimated || got.Total.Requests != 10 || got.Seconds != 90 {
+	if got := r.Top(control.TopQuery{Minutes: 1}, testStart.Add(150*time.Second)); got.Estimated || got.Total.Requests != 10 || got.Seconds != 90 {
 		t.Errorf("got %+v", got)
 	}
 }
@@ -136,7 +137,7 @@ func TestEstimatesUnderLoadWithAScanner(t *testing.T) {
 	report := mergeTop(span, r)
 	for rank, want := range exact {
 		path, client := findRow(report.Busiest[:4], "a.test"+paths[rank]), findRow(report.Clients[:4], fmt.Sprint("192.0.2.", rank+1))
-		for _, row := range []Row{path, client} {
+		for _, row := range []control.TopRow{path, client} {
 			if math.Abs(float64(row.Requests)-want) > 4*math.Sqrt(maxSampleInterval*want) {
 				t.Errorf("rank %d: got %+v, want %v requests", rank, row, want)
 			}
@@ -247,9 +248,9 @@ func TestFormerLeadersLoseTheirPriority(t *testing.T) {
 }
 
 func TestSlowestPathsAreNotFilledBySingleRequests(t *testing.T) {
-	paths := map[string]Row{"/checkout": {Timed: 500, Mean: 1}, "/": {Timed: 900, Mean: 0.1}}
+	paths := map[string]control.TopRow{"/checkout": {Timed: 500, Mean: 1}, "/": {Timed: 900, Mean: 0.1}}
 	for i := range 50 {
-		paths[fmt.Sprint("/archive-", i)] = Row{Timed: 1, Mean: float64(2 + i)}
+		paths[fmt.Sprint("/archive-", i)] = control.TopRow{Timed: 1, Mean: float64(2 + i)}
 	}
 	got := ""
 	for _, r := range rankSlowest(paths, 10) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"backhand/agent/config"
+	"backhand/agent/control"
 	"backhand/gossip/finding"
 	"backhand/proxy"
 	"backhand/status"
@@ -35,7 +36,7 @@ func (u *untrustedProxy) addFinding(info *status.Info, recorder *Recorder, cfg *
 		u.since = time.Time{}
 	case now.Sub(u.checkedAt) >= proxyCheckInterval:
 		u.checkedAt = now
-		u.update(recorder.Top(TopQuery{}, now).Clients, cfg.Trusted, now)
+		u.update(recorder.Top(control.TopQuery{}, now).Clients, cfg.Trusted, now)
 	}
 	if !u.since.IsZero() {
 		info.Findings = append(info.Findings, finding.New(finding.Proxy,
@@ -45,7 +46,7 @@ func (u *untrustedProxy) addFinding(info *status.Info, recorder *Recorder, cfg *
 	}
 }
 
-func (u *untrustedProxy) update(clients []Row, trusted []netip.Prefix, now time.Time) {
+func (u *untrustedProxy) update(clients []control.TopRow, trusted []netip.Prefix, now time.Time) {
 	var total, proxied uint64
 	cloudflare := proxy.CloudflareNetworks()
 	for _, row := range clients {

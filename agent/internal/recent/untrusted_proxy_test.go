@@ -4,6 +4,8 @@ import (
 	"net/netip"
 	"testing"
 	"time"
+
+	"backhand/agent/control"
 )
 
 func TestUntrustedCloudflareIsReported(t *testing.T) {
@@ -20,7 +22,7 @@ func TestUntrustedCloudflareIsReported(t *testing.T) {
 		{name: "a quiet night", direct: 3, want: true},
 		{name: "listed by hand", v4: 50, trusted: []netip.Prefix{netip.MustParsePrefix("172.64.0.0/13")}},
 	} {
-		u.update([]Row{
+		u.update([]control.TopRow{
 			{Name: "192.0.2.1", Requests: step.direct},
 			{Name: "172.70.1.1", Requests: step.v4},
 			{Name: "2a06:98c0:3600::/64", Requests: step.v6},

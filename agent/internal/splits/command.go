@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"backhand/agent/control"
 	"backhand/agent/internal/cluster"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/replicated"
@@ -17,31 +18,6 @@ import (
 	"backhand/gossip/text/spelling"
 	"backhand/proxy/route"
 )
-
-// Command changes or queries the shares of a route with a split.
-type Command struct {
-	Route  string `json:"route"`
-	Shares string `json:"shares"`
-	Reset  bool   `json:"reset"`
-	User   string `json:"user"`
-	Force  bool   `json:"force"`
-}
-
-func (c Command) isQuery() bool { return c.Shares == "" && !c.Reset }
-
-// Check validates the command without knowing the routes.
-func (c Command) Check() (err error) {
-	switch {
-	case c.isQuery():
-	case c.Route == "":
-		err = errors.New("missing route: 'backhand split' lists the routes")
-	case c.Reset && c.Shares != "":
-		err = errors.New("a reset takes no shares")
-	case !c.Reset:
-		_, err = route.ParseSplit(c.Shares)
-	}
-	return err
-}
 
 const (
 	// splitMessage is the channel message type with a splitQuery.
@@ -152,12 +128,12 @@ type splitResponse struct {
 // Execute first asks all agents, in order to validate the command against their files and to learn
 // the version that it has to supersede. It then sends the change to each of them directly, so that
 // lost datagrams do not delay it.
-func (s *Overrides) Execute(ctx context.Context, c Command) ([]Report, error) {
+func (s *Overrides) Execute(ctx context.Context, c control.SplitCommand) ([]control.SplitReport, error) {
 	if err := c.Check(); err != nil {
 		return nil, err
 	}
 	shares, _ := route.ParseSplit(c.Shares) // nil for a query or a reset
-	confirms := func(r splitResponse) bool { return !c.isQuery() && listsFarms(r.Splits[c.Route], shares) }
+	confirms := func(r splitResponse) bool { return !c.IsQuery() && listsFarms(r.Splits[c.Route], shares) }
 	responses := s.askUnderAllNames(ctx, splitQuery{Route: c.Route}, confirms)
 	if name := newNameOf(c.Route, responses); name != "" { // a rollback script must keep working
 		c.Route = name
@@ -166,16 +142,16 @@ func (s *Overrides) Execute(ctx context.Context, c Command) ([]Report, error) {
 	if err := s.checkCommand(c.Route, shares, responses); err != nil {
 		return nil, err
 	}
-	if err := checkMembers(c.Route, shares, responses); err != nil && !c.Force && !c.isQuery() {
+	if err := checkMembers(c.Route, shares, responses); err != nil && !c.Force && !c.IsQuery() {
 		return nil, err
 	}
 	stored := sharesIn(s.entries()[c.Route])
-	if err := checkOtherSites(c.Route, shares, stored, s.opt.Dir.ID(), responses); err != nil && !c.Force && !c.isQuery() {
+	if err := checkOtherSites(c.Route, shares, stored, s.opt.Dir.ID(), responses); err != nil && !c.Force && !c.IsQuery() {
 		return nil, err
 	}
 	by := component.FormatActor(c.User, s.opt.Config().Node.Name)
 	// The second round supersedes a change that only an agent with a late answer knew of.
-	for round := 0; round < 2 && !c.isQuery(); round++ {
+	for round := 0; round < 2 && !c.IsQuery(); round++ {
 		e, err := s.table.Set(c.Route, shares.String(), by, 0)
 		if err != nil {
 			return nil, fmt.Errorf("cannot store the shares: %w", err)

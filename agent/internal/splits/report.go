@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"backhand/agent/control"
 	"backhand/agent/internal/cluster"
 	"backhand/agent/internal/replicated"
 	"backhand/gossip/node"
@@ -13,36 +14,8 @@ import (
 
 // Package agent has public counterparts of these types and of Command, and documents their fields.
 
-// Report is the state of a route with a split on all load balancers.
-type Report struct {
-	Route     string      `json:"route"`
-	Override  route.Split `json:"override,omitempty"`
-	By        string      `json:"by,omitempty"`
-	Nodes     []Node      `json:"load_balancers"`
-	Sides     []SideLoad  `json:"farms"`
-	Unreached []string    `json:"unreached_members,omitempty"`
-}
-
-// Node is the state of a split on one load balancer.
-type Node struct {
-	Name    string      `json:"name"`
-	Shares  route.Split `json:"shares,omitempty"`
-	File    route.Split `json:"file,omitempty"`
-	Problem string      `json:"problem,omitempty"`
-}
-
-// SideLoad summarizes a route's requests to a farm in the last ten seconds, on all load
-// balancers that answered. Latency is the time to the response headers.
-type SideLoad struct {
-	Farm      string  `json:"farm"`
-	Rate      float64 `json:"requests_per_second"`
-	ErrorRate float64 `json:"error_ratio"`
-	P50       float64 `json:"p50_seconds"`
-	P99       float64 `json:"p99_seconds"`
-}
-
 // buildReports returns the report of one route or, for "", of all that have a split or an override.
-func (s *Overrides) buildReports(name string, responses []splitResponse) (all []Report) {
+func (s *Overrides) buildReports(name string, responses []splitResponse) (all []control.SplitReport) {
 	routes := []string{name}
 	if name == "" {
 		routes = slices.Collect(maps.Keys(*s.byRoute.Load()))
@@ -54,15 +27,15 @@ func (s *Overrides) buildReports(name string, responses []splitResponse) (all []
 	}
 	for _, name := range slices.Compact(routes) {
 		latest, _ := s.table.Get(name)
-		report := Report{Route: name, By: latest.By, Sides: sumSides(name, responses), Nodes: []Node{}}
+		report := control.SplitReport{Route: name, By: latest.By, Sides: sumSides(name, responses), Nodes: []control.SplitNode{}}
 		report.Override, _ = route.ParseSplit(latest.Value) // nil after a reset
 		for _, r := range responses {
-			isRouted := func(side SideLoad) bool { return slices.Contains(r.Farms, side.Farm) }
+			isRouted := func(side control.SplitSideLoad) bool { return slices.Contains(r.Farms, side.Farm) }
 			switch {
 			case r.err != nil && !cluster.MayBeLoadBalancer(r.node):
 				report.Unreached = append(report.Unreached, r.node.Name)
 			case r.err != nil:
-				report.Nodes = append(report.Nodes, Node{Name: r.node.Name, Problem: r.err.Error()})
+				report.Nodes = append(report.Nodes, control.SplitNode{Name: r.node.Name, Problem: r.err.Error()})
 			case r.HasRoute || slices.ContainsFunc(report.Sides, isRouted): // not just other sites
 				report.Nodes = append(report.Nodes, describeSplitNode(name, latest, r))
 			}
@@ -72,9 +45,9 @@ func (s *Overrides) buildReports(name string, responses []splitResponse) (all []
 	return all
 }
 
-func describeSplitNode(name string, latest replicated.Entry, r splitResponse) Node {
+func describeSplitNode(name string, latest replicated.Entry, r splitResponse) control.SplitNode {
 	file := r.Splits[name]
-	n := Node{Name: r.node.Name, Shares: file, File: file}
+	n := control.SplitNode{Name: r.node.Name, Shares: file, File: file}
 	value := ""
 	if i := slices.IndexFunc(r.Entries, func(e replicated.Record) bool { return e.Key == name }); i >= 0 {
 		value = r.Entries[i].Value
@@ -98,7 +71,7 @@ func describeSplitNode(name string, latest replicated.Entry, r splitResponse) No
 }
 
 // sumSides adds up the traffic of a route by farm.
-func sumSides(route string, responses []splitResponse) []SideLoad {
+func sumSides(route string, responses []splitResponse) []control.SplitSideLoad {
 	sums := map[string]*node.TrafficSum{}
 	sumOf := func(farm string) *node.TrafficSum {
 		if sums[farm] == nil {
@@ -114,10 +87,10 @@ func sumSides(route string, responses []splitResponse) []SideLoad {
 			sumOf(t.Farm).Add(&t)
 		}
 	}
-	sides := []SideLoad{}
+	sides := []control.SplitSideLoad{}
 	for _, farm := range slices.Sorted(maps.Keys(sums)) {
 		sum := sums[farm]
-		side := SideLoad{Farm: farm, Rate: sum.Requests, P50: sum.Wait(0.5).Seconds(), P99: sum.Wait(0.99).Seconds()}
+		side := control.SplitSideLoad{Farm: farm, Rate: sum.Requests, P50: sum.Wait(0.5).Seconds(), P99: sum.Wait(0.99).Seconds()}
 		if sum.Requests > 0 {
 			side.ErrorRate = sum.Errors / sum.Requests
 		}

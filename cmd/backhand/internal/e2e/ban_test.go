@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"backhand/agent"
+	"backhand/agent/control"
 	"backhand/gossip/gossiptest/lab"
 )
 
@@ -27,10 +27,10 @@ func (h *installation) obeyBans() {
 	h.must(os.WriteFile(h.file, []byte(strings.Replace(string(text), "[node]\n", "[node]\nobey = [\"ban\", \"unban\"]\n", 1)), 0o600))
 }
 
-func (h *installation) bans() map[string]agent.Ban {
-	var list []agent.Ban
+func (h *installation) bans() map[string]control.Ban {
+	var list []control.Ban
 	h.must(json.Unmarshal([]byte(h.mustRun("ban", "--list", "--json")), &list))
-	byNetwork := map[string]agent.Ban{}
+	byNetwork := map[string]control.Ban{}
 	for _, b := range list {
 		byNetwork[b.Network] = b
 	}

@@ -18,8 +18,8 @@ import (
 	"testing"
 	"time"
 
-	"backhand/agent"
 	"backhand/agent/agenttest"
+	"backhand/agent/control"
 	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/status"
@@ -123,7 +123,7 @@ address = %[2]q
 func (v *versionedAgent) waitForPeer(t *testing.T, name string, want status.State) {
 	t.Helper()
 	lab.Eventually(t, 15*time.Second, func() error {
-		view, err := agent.NewClient(v.dir).View(t.Context())
+		view, err := control.NewClient(v.dir).View(t.Context())
 		if err != nil {
 			return err
 		}
@@ -207,7 +207,7 @@ func (v *versionedAgent) runCommand(t *testing.T, command string) {
 func checkVersionFinding(t *testing.T, current *versionedAgent, own, other string) {
 	t.Helper()
 	lab.Eventually(t, 15*time.Second, func() error {
-		view, err := agent.NewClient(current.dir).View(t.Context())
+		view, err := control.NewClient(current.dir).View(t.Context())
 		if err != nil {
 			return err
 		}
@@ -223,7 +223,7 @@ func (v *versionedAgent) checkSameRoutes(t *testing.T) {
 	t.Helper()
 	isDifference := func(f finding.Finding) bool { return f.Kind == finding.RoutesDiffer.Name }
 	for range 15 { // a difference has to last
-		view, err := agent.NewClient(v.dir).View(t.Context())
+		view, err := control.NewClient(v.dir).View(t.Context())
 		if err != nil || slices.ContainsFunc(view.Findings, isDifference) {
 			t.Fatalf("the %s agent has the findings %+v, %v", v.name, view.Findings, err)
 		}
@@ -256,7 +256,7 @@ func checkSplitIsIgnored(t *testing.T, current, released *versionedAgent) {
 	// are sent at least once per second, so some will be among them.
 	var first uint64
 	lab.Eventually(t, 30*time.Second, func() error {
-		view, err := agent.NewClient(released.dir).View(t.Context())
+		view, err := control.NewClient(released.dir).View(t.Context())
 		if err != nil {
 			return err
 		}

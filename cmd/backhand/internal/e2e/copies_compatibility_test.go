@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"backhand/agent"
 	"backhand/agent/agenttest"
+	"backhand/agent/control"
 	"backhand/gossip/gossiptest/lab"
 )
 
@@ -27,7 +27,7 @@ func TestCopiesOfAMemberOfThePreviousRelease(t *testing.T) {
 	lab.Eventually(t, 20*time.Second, func() error {
 		navigateFrom(1, front.url+"/account")
 		navigateFrom(2, front.url+"/account")
-		view, err := agent.NewClient(front.dir).View(t.Context())
+		view, err := control.NewClient(front.dir).View(t.Context())
 		if err != nil || view.Copies.Held == 0 {
 			return fmt.Errorf("no copy is held: %v", err)
 		}

@@ -19,8 +19,8 @@ import (
 	"testing"
 	"time"
 
-	"backhand/agent"
 	"backhand/agent/agenttest"
+	"backhand/agent/control"
 	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/wire"
@@ -125,7 +125,7 @@ func (c *deployCluster) readVersion(h *lab.Host) string {
 }
 
 func (c *deployCluster) rows(h *lab.Host) []status.Row {
-	v, _ := agent.NewClient(filepath.Join(c.dir, h.Name)).View(c.t.Context())
+	v, _ := control.NewClient(filepath.Join(c.dir, h.Name)).View(c.t.Context())
 	return v.Rows
 }
 
@@ -354,7 +354,7 @@ func (c *deployCluster) deployWithKills() {
 	c.wantExit(1, "is still running as process", undrain(), byName, bySet, c.deploy(victim, "v1", "true"))
 	for _, front := range c.fronts {
 		lab.Eventually(c.t, deployTimeout, func() error {
-			v, _ := agent.NewClient(filepath.Join(c.dir, front.Name)).View(c.t.Context())
+			v, _ := control.NewClient(filepath.Join(c.dir, front.Name)).View(c.t.Context())
 			if !slices.ContainsFunc(v.Findings, func(f finding.Finding) bool { return f.Kind == "deployment" }) {
 				return fmt.Errorf("%s does not report the failure", front.Name)
 			}

@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"backhand/agent"
+	"backhand/agent/control"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/wire"
 	"backhand/status"
@@ -164,7 +164,7 @@ func (s *recipeSite) waitForRelease(want string) {
 	s.t.Helper()
 	for _, h := range s.web {
 		local := h.HTTPClient(s.t)
-		control := agent.NewClient(fmt.Sprintf("/proc/%d/root/var/lib/backhand", h.pid))
+		control := control.NewClient(fmt.Sprintf("/proc/%d/root/var/lib/backhand", h.pid))
 		lab.Eventually(s.t, time.Minute, func() error {
 			if got, err := postForRelease(local, "http://127.0.0.1:8080/"); got != want {
 				return fmt.Errorf("%s runs %q, want %s: %v", h.name, got, want, err)
@@ -174,7 +174,7 @@ func (s *recipeSite) waitForRelease(want string) {
 	}
 }
 
-func checkMembersInService(ctx context.Context, control *agent.Client) error {
+func checkMembersInService(ctx context.Context, control *control.Client) error {
 	v, err := control.View(ctx)
 	if err != nil || len(v.Rows) != 2 {
 		return fmt.Errorf("got %d members, want 2: %v", len(v.Rows), err)

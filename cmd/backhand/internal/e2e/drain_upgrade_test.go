@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"testing"
 
-	"backhand/agent"
+	"backhand/agent/control"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/status"
 )
@@ -53,7 +53,7 @@ func TestDrainWaitsForOldProcesses(t *testing.T) {
 }
 
 func remoteRequests(h *installation, name string) int {
-	s, _ := agent.NewClient(h.state).Command(h.t.Context(), agent.Command{Node: name})
+	s, _ := control.NewClient(h.state).Command(h.t.Context(), control.Command{Node: name})
 	return s.Requests
 }
 

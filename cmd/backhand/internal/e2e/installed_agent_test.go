@@ -23,8 +23,8 @@ import (
 	"testing"
 	"time"
 
-	"backhand/agent"
 	"backhand/agent/agenttest"
+	"backhand/agent/control"
 	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/status"
@@ -211,7 +211,7 @@ func (h *installation) mustRun(args ...string) string {
 	return out
 }
 
-func (h *installation) upgrade() (done agent.Upgraded) {
+func (h *installation) upgrade() (done control.Upgraded) {
 	h.t.Helper()
 	h.must(json.Unmarshal([]byte(h.mustRun("upgrade", "--json")), &done))
 	return done
@@ -219,7 +219,7 @@ func (h *installation) upgrade() (done agent.Upgraded) {
 
 func (h *installation) view() status.View {
 	h.t.Helper()
-	v, err := agent.NewClient(h.state).View(h.t.Context())
+	v, err := control.NewClient(h.state).View(h.t.Context())
 	h.must(err)
 	return v
 }

@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
-	"backhand/agent"
 	"backhand/agent/agenttest"
+	"backhand/agent/control"
 	"backhand/gossip/gossiptest/lab"
 )
 
@@ -168,7 +168,7 @@ func TestManySitesUnderOneWildcard(t *testing.T) {
 	awaitRound("the renewal", "new")
 
 	for _, state := range stateDirs {
-		var done agent.Upgraded
+		var done control.Upgraded
 		must(json.Unmarshal(run("upgrade", "--json", "--state-dir", state), &done))
 		t.Cleanup(func() { _ = syscall.Kill(done.PID, syscall.SIGKILL) })
 		lab.Eventually(t, time.Minute, func() error {

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"backhand/agent"
 	"backhand/agent/agenttest"
+	"backhand/agent/control"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/status"
 )
@@ -31,7 +31,7 @@ type labAgent struct {
 	*lab.Host
 	command []string
 	process *lab.Process
-	client  *agent.Client
+	client  *control.Client
 }
 
 // startLabAgents starts an agent on every host of a lab and waits until they all see each other.
@@ -71,7 +71,7 @@ interval = %q
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		a := &labAgent{Host: h, command: []string{program, "run", "--config", file}, client: agent.NewClient(dir)}
+		a := &labAgent{Host: h, command: []string{program, "run", "--config", file}, client: control.NewClient(dir)}
 		a.start(t)
 		all = append(all, a)
 	}

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"backhand/agent"
+	"backhand/agent/control"
 )
 
 func TestProfilesAreOnlyOnTheControlSocket(t *testing.T) {
@@ -22,7 +22,7 @@ func TestProfilesAreOnlyOnTheControlSocket(t *testing.T) {
 	control := &http.Client{Transport: &http.Transport{
 		DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "unix", filepath.Join(h.state, agent.ControlSocket))
+			return new(net.Dialer).DialContext(ctx, "unix", filepath.Join(h.state, control.Socket))
 		},
 	}}
 	get := func(client *http.Client, url string) string {

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"backhand/agent"
+	"backhand/agent/control"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/status"
 )
@@ -53,7 +53,7 @@ type packagedCluster struct {
 	load                         *clusterLoad // nil unless it runs
 
 	// The expected state.
-	bans          map[string]agent.Ban // by network
+	bans          map[string]control.Ban // by network
 	shares        string
 	splitBy       string
 	canaryClients []int
@@ -64,7 +64,7 @@ type packagedCluster struct {
 // startPackagedCluster installs the package on all hosts, and configures them with its setup
 // command. It adds the split and the certificates by hand, as the manual describes.
 func startPackagedCluster(t *testing.T, deb debPackage) *packagedCluster {
-	c := &packagedCluster{Lab: lab.New(t, 6), t: t, bans: map[string]agent.Ban{}}
+	c := &packagedCluster{Lab: lab.New(t, 6), t: t, bans: map[string]control.Ban{}}
 	addHost := func(name string) *packagedHost {
 		h := &packagedHost{scratchHost: startScratchHost(t, c.Host(len(c.hosts)+1), name, ""), version: deb.version}
 		h.run("rm /usr/bin/backhand; groupdel backhand-keys") // the package must provide both
@@ -183,8 +183,8 @@ func (h *packagedHost) stopAgent() error {
 }
 
 // control returns a client for the agent's control socket, which costs less than a command.
-func (h *packagedHost) control() *agent.Client {
-	return agent.NewClient(h.stateDir())
+func (h *packagedHost) control() *control.Client {
+	return control.NewClient(h.stateDir())
 }
 
 // stateDir returns the path of the agent's state directory, as seen from this machine.

@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"backhand/agent"
+	"backhand/agent/control"
 	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/status"
@@ -58,7 +58,7 @@ func (c *packagedCluster) waitOnAllHosts(check func(*packagedHost) error) {
 func (c *packagedCluster) ban(from *packagedHost, client int, duration string) {
 	c.t.Helper()
 	out := from.run("backhand ban --json --reason abuse --for " + duration + " " + clientAddress(client))
-	var report agent.BanReport
+	var report control.BanReport
 	c.must(json.Unmarshal([]byte(out), &report))
 	c.bans[clientAddress(client)] = *report.Ban
 	c.waitOnAllHosts(c.checkBans)
@@ -174,7 +174,7 @@ func (c *packagedCluster) checkBans(h *packagedHost) error {
 		return nil // an announcing host has no clients
 	}
 	got, err := h.control().Bans(c.t.Context())
-	differs := func(b agent.Ban) bool {
+	differs := func(b control.Ban) bool {
 		// Hosts exchange the remaining time, so the end of a ban varies with the delay.
 		want := c.bans[b.Network]
 		return b.By != want.By || b.Reason != want.Reason || b.Expires.Sub(want.Expires).Abs() > 10*time.Second
@@ -189,8 +189,8 @@ func (c *packagedCluster) checkSplit(h *packagedHost) error {
 	if !slices.Contains(c.balancers, h) {
 		return nil
 	}
-	got, err := h.control().Split(c.t.Context(), agent.SplitCommand{Route: h.route})
-	isApplied := func(n agent.SplitNode) bool { return n.Name == h.name && n.Shares.String() == c.shares }
+	got, err := h.control().Split(c.t.Context(), control.SplitCommand{Route: h.route})
+	isApplied := func(n control.SplitNode) bool { return n.Name == h.name && n.Shares.String() == c.shares }
 	if err == nil && (len(got) != 1 || got[0].By != c.splitBy || !slices.ContainsFunc(got[0].Nodes, isApplied)) {
 		err = fmt.Errorf("got the split %+v, want %s by %s", got, c.shares, c.splitBy)
 	}

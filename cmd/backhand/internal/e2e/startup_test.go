@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"backhand/agent"
 	"backhand/agent/agenttest"
+	"backhand/agent/control"
 	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/status"
@@ -33,7 +33,7 @@ func TestStartBeforeHostHasAddress(t *testing.T) {
 		if err := os.WriteFile(dir+".toml", []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		return &labAgent{Host: h, process: h.Start(t, program, "run", "--config", dir+".toml"), client: agent.NewClient(dir)}
+		return &labAgent{Host: h, process: h.Start(t, program, "run", "--config", dir+".toml"), client: control.NewClient(dir)}
 	}
 	ip := func(t *testing.T, h *lab.Host, args ...string) {
 		t.Helper()

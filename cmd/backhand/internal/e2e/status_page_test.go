@@ -23,8 +23,8 @@ import (
 
 	"github.com/chromedp/chromedp"
 
-	"backhand/agent"
 	"backhand/agent/agenttest"
+	"backhand/agent/control"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/status"
 )
@@ -72,7 +72,7 @@ chain = ["byAge", "byRandom"]
 func (n *statusNode) waitForView(t *testing.T, what string, is func(status.View) bool) (v status.View) {
 	t.Helper()
 	lab.Eventually(t, time.Minute, func() (err error) {
-		v, err = agent.NewClient(n.dir).View(t.Context())
+		v, err = control.NewClient(n.dir).View(t.Context())
 		if err != nil || !is(v) {
 			return fmt.Errorf("want %s: %v, %+v\n%s", what, err, v.Verdict, n.Output())
 		}

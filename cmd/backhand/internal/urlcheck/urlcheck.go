@@ -16,7 +16,7 @@ import (
 	"strings"
 	"time"
 
-	"backhand/agent"
+	"backhand/agent/control"
 	"backhand/gossip/doctor"
 	"backhand/gossip/text/human"
 )
@@ -29,8 +29,8 @@ type Options struct {
 
 	// Lookup resolves a host name.
 	Lookup func(ctx context.Context, network, host string) ([]netip.Addr, error)
-	// Trace asks the local agent how it handled a request; see [agent.Client.Trace].
-	Trace func(ctx context.Context, userAgent string) (agent.Trial, error)
+	// Trace asks the local agent how it handled a request; see [control.Client.Trace].
+	Trace func(ctx context.Context, userAgent string) (control.CheckResult, error)
 }
 
 const (
@@ -212,7 +212,6 @@ func (c *checker) add(state doctor.State, check, text, remedy string) {
 		c.report.Verdict = fmt.Sprintf("The %s check failed: %s.", check, strings.TrimSuffix(text, "."))
 	}
 }
-
 
 // sanitize makes remote text safe to print on one terminal line.
 func sanitize(text string) string { return human.Abbreviate(text, maxTextBytes) }

@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"backhand/agent"
+	"backhand/agent/control"
 	"backhand/gossip/doctor"
 	"backhand/gossip/text/human"
 )
@@ -36,7 +36,7 @@ func testOptions() Options {
 			}
 			return nil, &net.DNSError{IsNotFound: true}
 		},
-		Trace: func(context.Context, string) (agent.Trial, error) { return agent.Trial{}, nil },
+		Trace: func(context.Context, string) (control.CheckResult, error) { return control.CheckResult{}, nil },
 	}
 }
 

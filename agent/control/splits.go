@@ -1,13 +1,11 @@
-package agent
+package control
 
 import (
 	"context"
+	"errors"
 	"net/http"
 
-	"backhand/agent/config"
-	"backhand/agent/internal/splits"
 	"backhand/proxy/route"
-	"backhand/status"
 )
 
 // SplitCommand changes or queries the shares of a route with a split.
@@ -18,9 +16,6 @@ type SplitCommand struct {
 	User   string `json:"user"`
 	Force  bool   `json:"force"` // even if no farm has a member, or another site is affected
 }
-
-// Check validates the command without knowing the routes.
-func (c SplitCommand) Check() (err error) { return splits.Command(c).Check() }
 
 // SplitReport is the state of a route with a split on all load balancers.
 type SplitReport struct {
@@ -54,18 +49,23 @@ type SplitSideLoad struct {
 
 // Split runs the command on all agents that can be reached, and returns the resulting state.
 func (c *Client) Split(ctx context.Context, cmd SplitCommand) (all []SplitReport, err error) {
-	err = c.call(ctx, http.MethodPost, "/split", cmd, &all)
+	err = c.Call(ctx, http.MethodPost, "/split", cmd, &all)
 	return all, err
 }
 
-// splitWarnings describes the overrides that reloading cfg would end or apply to another route.
-func (c *Client) splitWarnings(ctx context.Context, cfg *config.Config, view *status.View) []string {
-	if view.Cluster != cfg.Cluster {
-		return nil
+// IsQuery reports whether the command changes nothing.
+func (c SplitCommand) IsQuery() bool { return c.Shares == "" && !c.Reset }
+
+// Check validates the command without knowing the routes.
+func (c SplitCommand) Check() (err error) {
+	switch {
+	case c.IsQuery():
+	case c.Route == "":
+		err = errors.New("missing route: 'backhand split' lists the routes")
+	case c.Reset && c.Shares != "":
+		err = errors.New("a reset takes no shares")
+	case !c.Reset:
+		_, err = route.ParseSplit(c.Shares)
 	}
-	var state splits.State
-	if err := c.call(ctx, http.MethodGet, "/splits", nil, &state); err != nil {
-		return nil
-	}
-	return state.Warnings(cfg)
+	return err
 }

@@ -1,6 +1,7 @@
-package agent
+package filecheck
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -16,9 +17,9 @@ func TestServesNothingWarning(t *testing.T) {
 		componenttest.WithRoutes("{path='/', allow=['192.0.2.0/24']}"):                                     true,
 		componenttest.WithRoutes("{path='/', answer=404}"):                                                 true,
 		componenttest.WithRoutes("{path='/', farm='web'}") + "clients = false":                             true,
-		"{head}\nclients = false":                                           false,
-		"{head}\nredirect = 'https'":                                        false,
-		"{head}\n" + serveWeb("http://127.0.0.1:1"):                         false,
+		"{head}\nclients = false":    false,
+		"{head}\nredirect = 'https'": false,
+		"{head}\n" + serveWeb:        false,
 		componenttest.WithRoutes("{path='/', redirect='https://new.test'}"): false,
 		componenttest.WithRoutes("{path='/', redirect='https'}"):            false,
 		componenttest.WithRoutes("{path='/', answer=503}"):                  false,
@@ -61,7 +62,7 @@ func TestLostMemberWarnings(t *testing.T) {
 		{"{path='/', farm='green'}", gossip, ""},
 		{"{path='/', farm='unlisted'}", gossip, ""},
 		{"{path='/', farm='new'}", farmOfOne("new", "http://127.0.0.1:1"), ""},
-		{"{path='/', farm='web'}", serveWeb("http://127.0.0.1:1"), ""},
+		{"{path='/', farm='web'}", serveWeb, ""},
 		{blue + ", {path='/soon', farm='soon'}, {path='/new', farm='new'}", gossip, ""},
 	} {
 		got := strings.Join(lostMemberWarnings(componenttest.LoadFile(t, componenttest.WithRoutes(tt.routes)+tt.rest, nil), view), "\n")
@@ -69,4 +70,8 @@ func TestLostMemberWarnings(t *testing.T) {
 			t.Errorf("%s: got %q, want %q", tt.routes, got, tt.want)
 		}
 	}
+}
+
+func farmOfOne(name, url string) string {
+	return fmt.Sprintf("[[farm]]\nname = %q\nmember = [{ name = '%[1]s1', url = %q }]\n", name, url)
 }

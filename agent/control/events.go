@@ -1,4 +1,4 @@
-package agent
+package control
 
 import (
 	"context"
@@ -46,7 +46,7 @@ func (c *Client) fetchEvents(ctx context.Context, mayReadFile bool) (stored even
 	}
 	defer res.Body.Close()
 	if res.StatusCode != http.StatusOK {
-		return stored, nil, responseError(res)
+		return stored, nil, ResponseError(res)
 	}
 	stored, err = eventlog.Read(res.Body)
 	if err != nil {

@@ -1,4 +1,4 @@
-package agent
+package control
 
 import (
 	"bytes"
@@ -13,7 +13,6 @@ import (
 	"sync"
 	"time"
 
-	"backhand/agent/internal/deploy"
 	"backhand/agent/internal/deploy/rollout"
 	"backhand/gossip/pace"
 )
@@ -148,7 +147,7 @@ func (s *deploySession) follow(ctx, connected context.Context) error {
 	}
 }
 
-func (s *deploySession) awaitsVerdict(p deploy.Progress) bool {
+func (s *deploySession) awaitsVerdict(p DeployProgress) bool {
 	return s.AwaitVerdict && p.Verdict == rollout.Pending
 }
 
@@ -156,7 +155,7 @@ func (s *deploySession) describeInterruption(ctx context.Context) error {
 	switch {
 	case s.result == nil:
 		s.Report("interrupted: the command was not run")
-	case s.step == deploy.StepJudging:
+	case s.step == StepJudging:
 		s.Report("interrupted: the agent goes on judging the release; 'backhand events' will show the verdict")
 	case s.step != rollout.Returning.String() && !s.InPlace:
 		s.Report("interrupted: " + failedHostAdvice)
@@ -168,7 +167,7 @@ const failedHostAdvice = "this host stays drained while it is unhealthy or anoth
 	"'backhand deploy' again to repair it or roll back, or run 'backhand undrain'"
 
 // finish returns the result of a deployment that has ended.
-func (s *deploySession) finish(p deploy.Progress) error {
+func (s *deploySession) finish(p DeployProgress) error {
 	s.reportNews(p)
 	switch {
 	case p.Error != "" && s.result == nil:
@@ -197,7 +196,7 @@ func (s *deploySession) finish(p deploy.Progress) error {
 	return nil
 }
 
-func (s *deploySession) reportNews(p deploy.Progress) {
+func (s *deploySession) reportNews(p DeployProgress) {
 	for _, line := range p.Pages {
 		if !slices.Contains(s.reportedPages, line) {
 			s.reportedPages = append(s.reportedPages, line)
@@ -212,12 +211,12 @@ func (s *deploySession) reportNews(p deploy.Progress) {
 	}
 }
 
-func (s *deploySession) reportProgress(p deploy.Progress) {
+func (s *deploySession) reportProgress(p DeployProgress) {
 	s.reportNews(p)
 	step, reason := p.Step.String(), p.Reason
 	switch {
 	case p.Step == rollout.Idle:
-		step, reason = deploy.StepJudging, p.Evidence
+		step, reason = StepJudging, p.Evidence
 	case s.InPlace && p.Retreat == "" && (p.Step == rollout.Stopped || p.Step > rollout.Checking):
 		step = s.step // it neither drains nor returns
 	}
@@ -243,9 +242,9 @@ func (s *deploySession) reportReason(reason string) {
 }
 
 // poll attaches to the agent if necessary, and exchanges the states of the command and the host.
-func (s *deploySession) poll(ctx context.Context) (p deploy.Progress, err error) {
+func (s *deploySession) poll(ctx context.Context) (p DeployProgress, err error) {
 	if !s.isAttached() {
-		body, err := s.post(ctx, "/deploy", deploy.Attachment{Request: s.request, Resume: s.detached != nil})
+		body, err := s.post(ctx, "/deploy", DeployAttachment{Request: s.request, Resume: s.detached != nil})
 		if err != nil {
 			return p, err
 		}
@@ -257,7 +256,7 @@ func (s *deploySession) poll(ctx context.Context) (p deploy.Progress, err error)
 			_, _ = io.Copy(io.Discard, body) // ends with ctx or the agent
 		})
 	}
-	state := deploy.Poll{ID: s.request.ID, Ended: s.hasEnded, Problem: s.problem}
+	state := DeployPoll{ID: s.request.ID, Ended: s.hasEnded, Problem: s.problem}
 	body, err := s.post(ctx, "/deploy/progress", state)
 	if err != nil {
 		return p, err
@@ -298,7 +297,7 @@ func (s *deploySession) post(ctx context.Context, path string, in any) (io.ReadC
 		return res.Body, nil
 	}
 	defer res.Body.Close()
-	err = responseError(res)
+	err = ResponseError(res)
 	if res.StatusCode == http.StatusServiceUnavailable {
 		err = transientError{err}
 	}

@@ -1,4 +1,4 @@
-package agent
+package filecheck
 
 import (
 	"bytes"
@@ -11,19 +11,19 @@ import (
 	"backhand/proxy"
 )
 
-// closedRoutes decides whether unusable files and ports close all routes. It remembers its last
+// ClosedRoutes decides whether unusable files and ports close all routes. It remembers its last
 // result, because readiness asks every few seconds. It is not safe for concurrent use.
-type closedRoutes struct {
+type ClosedRoutes struct {
 	cfg     *config.Config
 	noUsers map[string]bool // by the path of an htpasswd file
 	ports   []string
 	areAll  bool
 }
 
-// refuseAllClients reports whether unusable files close all routes to farms or, if there are none,
+// RefuseAllClients reports whether unusable files close all routes to farms or, if there are none,
 // all that redirect or respond successfully. usersBroken means that an htpasswd file has an error.
 // failedPorts has the keys of the listeners that could not be opened.
-func (c *closedRoutes) refuseAllClients(cfg *config.Config, usersBroken bool, failedPorts ...string) bool {
+func (c *ClosedRoutes) RefuseAllClients(cfg *config.Config, usersBroken bool, failedPorts ...string) bool {
 	noUsers, hasClosedRule := map[string]bool{}, false
 	isClosed := func(i int, setting string) bool {
 		return slices.Contains(cfg.ClosedSettings(i), setting) ||
@@ -38,7 +38,7 @@ func (c *closedRoutes) refuseAllClients(cfg *config.Config, usersBroken bool, fa
 	}
 	if c.cfg != cfg || !maps.Equal(c.noUsers, noUsers) || !slices.Equal(c.ports, failedPorts) {
 		hasFault := hasClosedRule || len(failedPorts) > 0 || len(listenersWithoutCertificates(cfg)) > 0
-		*c = closedRoutes{cfg, noUsers, failedPorts, hasFault && closesAllRoutes(cfg, isClosed, failedPorts)}
+		*c = ClosedRoutes{cfg, noUsers, failedPorts, hasFault && closesAllRoutes(cfg, isClosed, failedPorts)}
 	}
 	return c.areAll
 }

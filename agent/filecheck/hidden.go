@@ -1,4 +1,4 @@
-package agent
+package filecheck
 
 import (
 	"fmt"
@@ -9,15 +9,15 @@ import (
 	"backhand/gossip/text/human"
 )
 
-// describeHiddenRoutes warns about the routes of cfg that take requests from narrower routes of
+// DescribeHiddenRoutes warns about the routes of cfg that take requests from narrower routes of
 // old. That surprises, because the host is compared before the path. A new site with its own farm
 // is meant to do so, and so is a route that responds itself.
-func describeHiddenRoutes(old, cfg *config.Config) (warnings []string) {
+func DescribeHiddenRoutes(old, cfg *config.Config) (warnings []string) {
 	const maxWarnings = 8
 	type place struct{ host, path string }
 	list := func(c *config.Config) (hostless []config.Route, isServed map[place]bool) {
 		isServed = map[place]bool{}
-		for r := range farmRoutes(c) {
+		for r := range config.FarmRoutes(c) {
 			if len(r.Host) == 0 {
 				hostless = append(hostless, r)
 			}

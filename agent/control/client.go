@@ -1,4 +1,4 @@
-package agent
+package control
 
 import (
 	"bytes"
@@ -18,6 +18,7 @@ import (
 	"backhand/agent/config"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/hostnet"
+	"backhand/gossip/wire"
 	"backhand/proxy"
 	"backhand/status"
 )
@@ -31,10 +32,10 @@ type Client struct {
 }
 
 // NewClient returns a client for the agent that uses stateDir.
-func NewClient(stateDir string) *Client { return newClient(stateDir, hostnet.System) }
+func NewClient(stateDir string) *Client { return NewClientOn(stateDir, hostnet.System) }
 
-func newClient(stateDir string, network hostnet.Network) *Client {
-	c := &Client{socket: filepath.Join(stateDir, ControlSocket)}
+func NewClientOn(stateDir string, network hostnet.Network) *Client {
+	c := &Client{socket: filepath.Join(stateDir, Socket)}
 	c.http.Timeout = 30 * time.Second
 	c.http.Transport = &http.Transport{
 		DisableKeepAlives: true,
@@ -45,25 +46,25 @@ func newClient(stateDir string, network hostnet.Network) *Client {
 	return c
 }
 
-// MistakesError reports that the agent rejected a configuration. Lines holds one error per line.
-type MistakesError struct{ Lines string }
+// ConfigError reports that the agent rejected a configuration. Lines holds one error per line.
+type ConfigError struct{ Lines string }
 
 // Error returns the lines.
-func (e *MistakesError) Error() string { return e.Lines }
+func (e *ConfigError) Error() string { return e.Lines }
 
 // View returns the data of the agent's status page.
 func (c *Client) View(ctx context.Context) (v status.View, err error) {
-	return v, c.call(ctx, http.MethodGet, "/view", nil, &v)
+	return v, c.Call(ctx, http.MethodGet, "/view", nil, &v)
 }
 
 // Explain returns how the agent would route a request, and why.
 func (c *Client) Explain(ctx context.Context, q proxy.Question) (e proxy.Explanation, err error) {
-	return e, c.call(ctx, http.MethodPost, "/explain", q, &e)
+	return e, c.Call(ctx, http.MethodPost, "/explain", q, &e)
 }
 
 // Reload makes the agent reload its configuration file. It returns warnings about changes that cut
 // the host off from its web servers or from nodes that it needs. If strict is set and anyway is not,
-// the agent rejects such a change with a [MistakesError]. If anyway is set, it also applies gossip
+// the agent rejects such a change with a [ConfigError]. If anyway is set, it also applies gossip
 // keys that would cut it off from other agents.
 func (c *Client) Reload(ctx context.Context, anyway, strict bool) (warnings []string, err error) {
 	path := "/reload"
@@ -72,15 +73,15 @@ func (c *Client) Reload(ctx context.Context, anyway, strict bool) (warnings []st
 	} else if strict {
 		path += "?strict"
 	}
-	err = c.call(ctx, http.MethodPost, path, nil, &warnings)
+	err = c.Call(ctx, http.MethodPost, path, nil, &warnings)
 	if err == io.EOF { // an empty body
 		return nil, nil
 	}
 	return warnings, err
 }
 
-// keyCheckRequest asks whether new keys would partition the cluster. It contains no secrets.
-type keyCheckRequest struct {
+// KeyCheckRequest asks whether new keys would partition the cluster. It contains no secrets.
+type KeyCheckRequest struct {
 	Cluster string       `json:"Cluster"`
 	Keys    *status.Keys `json:"Keys"`          // nil for no keys
 	TLS     bool         `json:"TLS,omitempty"` // gossip.tls
@@ -93,10 +94,10 @@ func (c *Client) CutOff(ctx context.Context, cfg *config.Config) (text string, e
 	if err != nil {
 		return "", err
 	}
-	return text, c.call(ctx, http.MethodPost, "/keys", keyCheckRequest{cfg.Cluster, keyringStatus(ring), cfg.Gossip.TLS}, &text)
+	return text, c.Call(ctx, http.MethodPost, "/keys", KeyCheckRequest{cfg.Cluster, KeyringStatus(ring), cfg.Gossip.TLS}, &text)
 }
 
-func (c *Client) call(ctx context.Context, method, path string, in, out any) error {
+func (c *Client) Call(ctx context.Context, method, path string, in, out any) error {
 	var body bytes.Buffer
 	if in != nil {
 		if err := json.NewEncoder(&body).Encode(in); err != nil {
@@ -113,7 +114,7 @@ func (c *Client) call(ctx context.Context, method, path string, in, out any) err
 	}
 	defer res.Body.Close()
 	if res.StatusCode != http.StatusOK {
-		return responseError(res)
+		return ResponseError(res)
 	}
 	if out == nil {
 		return nil
@@ -121,8 +122,8 @@ func (c *Client) call(ctx context.Context, method, path string, in, out any) err
 	return json.NewDecoder(res.Body).Decode(out)
 }
 
-// responseError returns the error that a response other than 200 stands for.
-func responseError(res *http.Response) error {
+// ResponseError returns the error that a response other than 200 stands for.
+func ResponseError(res *http.Response) error {
 	if res.StatusCode == http.StatusNotFound {
 		return fmt.Errorf("%w: the running agent is older than this binary; "+
 			"run backhand upgrade, or systemctl restart backhand",
@@ -132,7 +133,7 @@ func responseError(res *http.Response) error {
 	text := strings.TrimSpace(string(body))
 	switch {
 	case res.StatusCode == http.StatusUnprocessableEntity:
-		return &MistakesError{text}
+		return &ConfigError{text}
 	case text == component.ErrUpgrading.Error():
 		return component.ErrUpgrading
 	}
@@ -159,5 +160,16 @@ func (c *Client) wrapDialError(path string, err error) error {
 
 // SendTestNotification makes the agent send a test message to the destination in [config.Notify].
 func (c *Client) SendTestNotification(ctx context.Context) error {
-	return c.call(ctx, http.MethodPost, "/notify/test", struct{}{}, nil)
+	return c.Call(ctx, http.MethodPost, "/notify/test", struct{}{}, nil)
+}
+
+// Socket is the name of the Unix socket in state_dir on which the agent accepts commands.
+// Write permission on it grants access to all commands. They are never served over TCP.
+const Socket = "control.sock"
+
+func KeyringStatus(ring *wire.Keyring) *status.Keys {
+	if ring == nil {
+		return nil
+	}
+	return &status.Keys{Mode: ring.Mode().String(), Sealing: ring.Sealing(), Held: ring.Held()}
 }

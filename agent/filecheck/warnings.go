@@ -1,4 +1,4 @@
-package agent
+package filecheck
 
 import (
 	"cmp"
@@ -10,17 +10,19 @@ import (
 	"time"
 
 	"backhand/agent/config"
+	"backhand/agent/control"
 	"backhand/agent/internal/component"
+	"backhand/agent/internal/sharedip"
+	"backhand/agent/internal/splits"
 	"backhand/gossip/text/spelling"
 	"backhand/proxy/route"
 	"backhand/status"
 )
 
-// RouteWarnings returns warnings about an agent that could serve nothing with cfg, and about routes
+// Warnings returns warnings about an agent that could serve nothing with cfg, and about routes
 // that have members now but would have none, or would lose the shares of 'backhand split'. It also
-// warns about shared addresses that the host would release. All but the first need a running agent,
-// of any version.
-func (c *Client) RouteWarnings(ctx context.Context, cfg *config.Config) (warnings []string) {
+// warns about shared addresses that the host would release. All but the first need a running agent.
+func Warnings(ctx context.Context, c *control.Client, cfg *config.Config) (warnings []string) {
 	if reason := servesNothingReason(cfg); reason != "" {
 		warnings = append(warnings, cfg.Path+": "+reason)
 	}
@@ -28,8 +30,8 @@ func (c *Client) RouteWarnings(ctx context.Context, cfg *config.Config) (warning
 	defer cancel()
 	if view, err := c.View(ctx); err == nil {
 		warnings = append(warnings, lostMemberWarnings(cfg, &view)...)
-		warnings = append(warnings, c.splitWarnings(ctx, cfg, &view)...)
-		warnings = append(warnings, c.lostAddressWarnings(ctx, cfg, &view)...)
+		warnings = append(warnings, splitWarnings(ctx, c, cfg, &view)...)
+		warnings = append(warnings, lostAddressWarnings(ctx, c, cfg, &view)...)
 	}
 	for i, text := range warnings {
 		warnings[i] = cfg.Hide(text)
@@ -40,8 +42,8 @@ func (c *Client) RouteWarnings(ctx context.Context, cfg *config.Config) (warning
 // servesNothingReason explains why cfg lets a load balancer serve no request, or returns "".
 func servesNothingReason(cfg *config.Config) string {
 	switch {
-	case lacksRoutes(cfg):
-		return noRoutesProblem + ": " + noRoutesRemedy
+	case LacksRoutes(cfg):
+		return NoRoutesProblem + ": " + NoRoutesRemedy
 	case len(cfg.Route) == 0 || len(cfg.Serve) > 0 || cfg.Athena.On() || len(cfg.Listen) == 0:
 	case !component.AcceptsClients(cfg):
 		return "this agent has routes but serves no request, because every listener has " +
@@ -164,4 +166,74 @@ func farmsWithMembers(cfg *config.Config, view *status.View) (before, after map[
 		}
 	}
 	return before, after
+}
+
+// splitWarnings describes the overrides that reloading cfg would end or apply to another route.
+func splitWarnings(ctx context.Context, c *control.Client, cfg *config.Config, view *status.View) []string {
+	if view.Cluster != cfg.Cluster {
+		return nil
+	}
+	var state splits.State
+	if err := c.Call(ctx, http.MethodGet, "/splits", nil, &state); err != nil {
+		return nil
+	}
+	return state.Warnings(cfg)
+}
+
+// lostAddressWarnings describes the shared addresses that the agent's host holds but would release
+// with cfg. A standby does not make that safe: it may be reloading the same change.
+func lostAddressWarnings(ctx context.Context, c *control.Client, cfg *config.Config, view *status.View) (warnings []string) {
+	list, err := c.Addresses(ctx)
+	if err != nil || view.Cluster != cfg.Cluster {
+		return nil
+	}
+	for _, a := range list {
+		index, permanent := sharedip.Lookup(a.Address)
+		if permanent || !slices.Contains(a.Holders, view.Agent.Name) {
+			continue
+		}
+		prefix := fmt.Sprintf("%s: this host loses the shared address %v", cfg.Path, a.Address)
+		switch removed := !slices.Contains(cfg.Addresses.Shared, a.Address); {
+		case removed && len(a.Spares) == 0:
+			warnings = append(warnings, prefix+", and no other node can take it over: if clients "+
+				"still use it, keep it in addresses.shared or make it permanent (see "+
+				"cluster.md in the manual); otherwise reload without --strict")
+		case removed:
+			warnings = append(warnings, prefix+", which breaks its connections: keep it in "+
+				"addresses.shared, or reload without --strict to leave it to a standby")
+		case index != 0: // otherwise the agent is in another network namespace
+			if err := sharedip.CheckInterface(a.Address, cfg.Addresses.Interface, index); err != nil {
+				warnings = append(warnings, prefix+": "+err.Error())
+			}
+		}
+	}
+	return warnings
+}
+
+// LacksRoutes reports whether cfg accepts clients but has nowhere to send them. An agent with the
+// Athena API may have a listener just for its status page.
+func LacksRoutes(cfg *config.Config) bool {
+	return len(cfg.Route) == 0 && len(cfg.Serve) == 0 && !cfg.Athena.On() &&
+		slices.ContainsFunc(cfg.Listen, func(l config.Listen) bool { return !l.NoClients && !l.ToHTTPS })
+}
+
+const NoRoutesProblem = "this agent accepts clients but has no [[route]] or [[serve]], so every request gets 404"
+
+const NoRoutesRemedy = "add a [[route]], or set clients = false in [[listen]] if it is only for the status page"
+
+// SessionWarnings reports sticky-session routes whose cookies never identify a member.
+func SessionWarnings(cfg *config.Config) (all []string) {
+	for _, r := range cfg.Route {
+		if r.Chain == nil {
+			continue
+		}
+		for _, step := range r.Chain.FindsNobody() {
+			all = append(all, fmt.Sprintf("route %q: %q found no member in the cookies of 100 "+
+				"requests, so sessions are not sticky: the application's cookie does not identify "+
+				"a member. Add \"addSession\" at the end of the chain and use bySession without a "+
+				"cookie name",
+				r.Label(), step))
+		}
+	}
+	return all
 }

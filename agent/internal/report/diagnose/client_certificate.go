@@ -1,4 +1,4 @@
-package agent
+package diagnose
 
 import (
 	"slices"
@@ -9,8 +9,8 @@ import (
 	"backhand/gossip/finding"
 )
 
-// clientCertificates returns the client certificates of all origins and farms, each file once.
-func clientCertificates(cfg *config.Config) (all []config.Certificate) {
+// ClientCertificates returns the client certificates of all origins and farms, each file once.
+func ClientCertificates(cfg *config.Config) (all []config.Certificate) {
 	add := func(c *config.Certificate) {
 		if c != nil && !slices.ContainsFunc(all, func(o config.Certificate) bool { return o.Cert == c.Cert }) {
 			all = append(all, *c)
@@ -25,9 +25,9 @@ func clientCertificates(cfg *config.Config) (all []config.Certificate) {
 	return all
 }
 
-// clientCertificateFindings reports the client certificates that are not valid or expire soon.
-func clientCertificateFindings(cfg *config.Config, now time.Time) (found []finding.Finding) {
-	for _, c := range clientCertificates(cfg) {
+// ExpiringClientCertificates reports the client certificates that are not valid or expire soon.
+func ExpiringClientCertificates(cfg *config.Config, now time.Time) (found []finding.Finding) {
+	for _, c := range ClientCertificates(cfg) {
 		if text := c.Expiry(nil, now); text != "" {
 			text = "client_cert" + strings.TrimPrefix(text, "listen.certificates")
 			found = append(found, finding.Finding{Kind: finding.Certificate.Name, Text: text, Remedy: c.ExpiryRemedy(now)})

@@ -1,4 +1,4 @@
-package agent
+package control
 
 import (
 	"context"
@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"time"
 
-	"backhand/agent/internal/bans"
 	"backhand/agent/internal/component"
 	"backhand/gossip/pace"
 )
@@ -25,9 +24,6 @@ type BanCommand struct {
 	Forever    bool          `json:"forever"`
 	KeepLonger bool          `json:"keep_longer"` // do not replace a ban that ends later
 }
-
-// Check validates the command without knowing the cluster.
-func (c BanCommand) Check() error { return bans.Command(c).Check() }
 
 // BanReport is the result of a [BanCommand].
 type BanReport struct {
@@ -64,7 +60,7 @@ type Ban struct {
 // Ban runs the command on all agents that can be reached. It waits up to 20 s for an upgrade.
 func (c *Client) Ban(ctx context.Context, cmd BanCommand) (report BanReport, err error) {
 	for tries := 1; ; tries++ {
-		err = c.call(ctx, http.MethodPost, "/ban", cmd, &report)
+		err = c.Call(ctx, http.MethodPost, "/ban", cmd, &report)
 		if !errors.Is(err, component.ErrUpgrading) || tries == 100 || !pace.Sleep(ctx, 200*time.Millisecond) {
 			return report, err
 		}
@@ -73,6 +69,15 @@ func (c *Client) Ban(ctx context.Context, cmd BanCommand) (report BanReport, err
 
 // Bans returns the bans that the agent knows, sorted by address.
 func (c *Client) Bans(ctx context.Context) (all []Ban, err error) {
-	err = c.call(ctx, http.MethodGet, "/bans", nil, &all)
+	err = c.Call(ctx, http.MethodGet, "/bans", nil, &all)
 	return all, err
+}
+
+// Check validates the command without knowing the cluster.
+func (c BanCommand) Check() error {
+	if !c.Unban && !c.Forever && (c.For < time.Second || c.For > MaxBanDuration) {
+		return errors.New("the duration must be between 1s and 3650d, or forever")
+	}
+	_, err := ParseBanNetwork(c.Address)
+	return err
 }
