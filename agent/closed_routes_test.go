@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"backhand/agent/filecheck"
 	"backhand/agent/internal/component/componenttest"
 )
 
@@ -43,7 +44,7 @@ client_ca = '%s/ca.pem'`, dir, caDir), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var closed ClosedRoutes
+	var closed filecheck.ClosedRoutes
 	if !closed.RefuseAllClients(cfg, false) {
 		t.Error("the routes are open without the CA file")
 	}

@@ -20,6 +20,7 @@ import (
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 	"backhand/status"
+	"backhand/status/term"
 )
 
 func startSoleMember(t *testing.T, app http.HandlerFunc) *fixture {
@@ -71,7 +72,7 @@ func TestDeployFailsRestartsAndRepairs(t *testing.T) {
 	}
 	var table strings.Builder
 	v = restart()
-	_ = v.WriteTable(&table, 80)
+	_ = term.WriteTable(v, &table, 80)
 	if v.Rows[0].State != status.Up || !strings.Contains(table.String(), " v2 ") {
 		t.Errorf("after the repair:\n%s", &table)
 	}

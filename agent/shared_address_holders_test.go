@@ -13,6 +13,7 @@ import (
 
 	"backhand/agent/internal/sharedip"
 	"backhand/status"
+	"backhand/status/term"
 )
 
 func TestStatusShowsHolderAndMovesOfSharedAddress(t *testing.T) {
@@ -36,7 +37,7 @@ func TestStatusShowsHolderAndMovesOfSharedAddress(t *testing.T) {
 			time.Sleep(5 * time.Second)
 			for _, h := range c.hosts {
 				var table strings.Builder
-				c.must(h.agent.View().WriteTable(&table, 100))
+				c.must(term.WriteTable(h.agent.View(), &table, 100))
 				_, page := h.get("/backhand/")
 				if want := "10.0.0.100 is held by " + next.name; !strings.Contains(table.String(), want) || !strings.Contains(page, want) {
 					t.Errorf("the page or the status of %v lacks %q:\n%s", h, want, &table)

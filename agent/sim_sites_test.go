@@ -14,6 +14,7 @@ import (
 	"backhand/agent/filecheck"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/pace"
+	"backhand/status/term"
 )
 
 const wikiRoute = "[[route]]\nhost = ['www.wiki.test', 'wiki.test']\nfarm = 'wiki'\n"
@@ -30,7 +31,7 @@ func TestSiteIsNamedInMessagesAndTheStatus(t *testing.T) {
 		h.reload(h.settings + wikiRoute + "[[serve]]\nfarm = 'wiki'\norigin = 'http://127.0.0.1:3000'\ncheck = '/'\ncheck_interval = '30s'\n")
 		wantStatus := func(width int, pattern string) {
 			var b strings.Builder
-			s.must(h.agent.View().WriteTable(&b, width))
+			s.must(term.WriteTable(h.agent.View(), &b, width))
 			if !regexp.MustCompile(pattern).MatchString(b.String()) || strings.Contains(b.String(), "CHAIN") != (width == 0) {
 				s.errorf("want %q, and chains only without a width:\n%s", pattern, &b)
 			}
@@ -70,7 +71,7 @@ func TestOnlyFailingSitesOfAFarmAreDown(t *testing.T) {
 				})
 				s.wantMessages(3*time.Minute, tc.message)
 				var b strings.Builder
-				s.must(h.agent.View().WriteTable(&b, 200))
+				s.must(term.WriteTable(h.agent.View(), &b, 200))
 				causes, _, _ := strings.Cut(b.String(), "\nSITE")
 				states := regexp.MustCompile(`\nwww.example +(down|failing) (?s:.*)\nwiki.test +` + tc.wikiState)
 				if strings.Contains(causes, "wiki.test") != tc.bothFail || !states.MatchString(b.String()) {

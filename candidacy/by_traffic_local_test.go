@@ -8,6 +8,7 @@ import (
 
 	"backhand/candidacy"
 	"backhand/candidacy/candidacytest"
+	"backhand/gossip/admit"
 	"backhand/gossip/node"
 )
 
@@ -101,7 +102,7 @@ func TestStreamsAndWeightsIgnoreTheLocalHost(t *testing.T) {
 
 func TestLocalDecisionDoesNotAllocate(t *testing.T) {
 	f, c := threeHosts("", ""), candidacytest.Chain(candidacy.Builtin(), "auto")
-	node.NewMeter(4, candidacytest.Now()).SetFarm(f)
+	admit.NewMeter(4, candidacytest.Now()).SetFarm(f)
 	req, buf := candidacytest.Request(f), make([]*node.Member, 0, 4)
 	n := testing.AllocsPerRun(20, func() { c.Select(req, candidacy.AppendCandidates(buf, req, nil)) })
 	if n > 0 && !hasRaceDetector() {

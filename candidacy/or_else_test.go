@@ -10,6 +10,7 @@ import (
 
 	"backhand/candidacy"
 	"backhand/candidacy/candidacytest"
+	"backhand/gossip/admit"
 	"backhand/gossip/node"
 )
 
@@ -105,15 +106,15 @@ func TestOrElseRefusesOnlyForUnknownLoad(t *testing.T) {
 				front2 farm=other dispatched=%d
 				www1 slots=4 mu=10
 				www2 slots=4 mu=10`, row.otherRate))
-			now, meters := candidacytest.Now(), map[*node.Member]*node.Meter{}
+			now, meters := candidacytest.Now(), map[*node.Member]*admit.Meter{}
 			for _, m := range f.Members {
-				m.Service.Detailed, meters[m] = !row.older, node.NewMeter(4, now)
-				meters[m].Configure(node.MeterOptions{Slots: 4, Connections: row.connections}, now)
+				m.Service.Detailed, meters[m] = !row.older, admit.NewMeter(4, now)
+				meters[m].Configure(admit.MeterOptions{Slots: 4, Connections: row.connections}, now)
 				for range row.foreign {
-					meters[m].Admit(new(node.Metered), now, node.Job{Limit: math.Inf(1)})
+					meters[m].Admit(new(admit.Metered), now, admit.Job{Limit: math.Inf(1)})
 				}
 			}
-			chosen, jobs := make([]*node.Member, burst), make([]node.Job, burst)
+			chosen, jobs := make([]*node.Member, burst), make([]admit.Job, burst)
 			for i := range burst {
 				req := candidacytest.Request(f)
 				chosen[i] = selectFrom(req, row.step, "orElse")[0]
@@ -122,7 +123,7 @@ func TestOrElseRefusesOnlyForUnknownLoad(t *testing.T) {
 			}
 			refused := 0
 			for i, m := range slices.Backward(chosen) {
-				if !meters[m].Admit(new(node.Metered), now, jobs[i]) {
+				if !meters[m].Admit(new(admit.Metered), now, jobs[i]) {
 					refused++
 				}
 			}

@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"backhand/gossip/admit"
 	"backhand/gossip/node"
 )
 
@@ -47,7 +48,7 @@ func readSlowly(t *testing.T, body io.Reader, size int) {
 // slowly the client reads the response.
 func TestSlowClientsDoNotCountAsOriginLoad(t *testing.T) {
 	const size = 3 << 20
-	check := func(t *testing.T, what string, m *node.Meter) {
+	check := func(t *testing.T, what string, m *admit.Meter) {
 		t.Helper()
 		if mu := m.Load(time.Now()).Mu; mu < 9.5 || mu > 11.5 {
 			t.Errorf("%s: got a service rate of %v requests per second per slot, want about 10", what, mu)
@@ -127,7 +128,7 @@ func TestSlowReadersOverTCP(t *testing.T) {
 				}
 			}
 		})
-		own := &Origin{Farm: "web", URL: mustURL("http://" + server.Addr().String()), Meter: node.NewMeter(4, start)}
+		own := &Origin{Farm: "web", URL: mustURL("http://" + server.Addr().String()), Meter: admit.NewMeter(4, start)}
 		snap := node.NewSnapshot(node.Parts{Taken: start, Live: node.NewLiveSet()})
 		h := New(Config{
 			Snapshot: func() *node.Snapshot { return snap },
@@ -174,7 +175,7 @@ func serveLoopback(t *testing.T, h *Handler) net.Listener {
 	return ln
 }
 
-func readMeter(m *node.Meter, now time.Time) (s node.Service) {
+func readMeter(m *admit.Meter, now time.Time) (s node.Service) {
 	m.Read(&s, now)
 	return s
 }

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"backhand/gossip/admit"
 	"backhand/gossip/node"
 	"backhand/proxy/route"
 )
@@ -63,7 +64,7 @@ func newBenchHop(tb testing.TB, proof Proof) *benchProxy {
 		tb.Cleanup(func() { _ = srv.Close(); wg.Wait(); h.pools.CloseIdle() })
 	}
 	start("front", frontLn, &Site{Routes: routes})
-	own := &Origin{Farm: "web", URL: mustURL("http://" + server.Addr().String()), Meter: node.NewMeter(4, now)}
+	own := &Origin{Farm: "web", URL: mustURL("http://" + server.Addr().String()), Meter: admit.NewMeter(4, now)}
 	start("www1", agentLn, &Site{Origins: []*Origin{own}})
 	return newBenchClient(tb, frontLn.Addr().String())
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
+	"backhand/gossip/admit"
 	hosts "backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 	"backhand/proxy/route"
@@ -235,7 +236,7 @@ visit().then(s => { window.said = s }, e => { window.said = "failed: " + e });
 	t.Cleanup(origin.Close)
 	snap := node.NewSnapshot(node.Parts{Live: node.NewLiveSet()})
 	h := New(Config{Snapshot: func() *node.Snapshot { return snap }}, &Site{
-		Origins:   []*Origin{{Farm: "web", URL: mustURL(origin.URL), Meter: node.NewMeter(4, time.Now())}},
+		Origins:   []*Origin{{Farm: "web", URL: mustURL(origin.URL), Meter: admit.NewMeter(4, time.Now())}},
 		Responses: &route.ResponseRules{Compress: []string{coding}},
 	})
 	ln, srv := httptest.NewUnstartedServer(nil).Listener, h.NewServer(ServerConfig{})

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"backhand/candidacy"
+	"backhand/gossip/admit"
 	"backhand/gossip/node"
 	"backhand/proxy/internal/pool"
 	"backhand/proxy/internal/proxytest"
@@ -316,7 +317,7 @@ func (l *lab) serve(addr string, h http.Handler) *http.Server {
 
 // newTestOrigin returns an Origin for the farm at addr, with a load meter.
 func newTestOrigin(farm, addr string) *Origin {
-	return &Origin{Farm: farm, URL: mustURL("http://" + addr), Meter: node.NewMeter(4, time.Now())}
+	return &Origin{Farm: farm, URL: mustURL("http://" + addr), Meter: admit.NewMeter(4, time.Now())}
 }
 
 // outcome waits until all goroutines are blocked and returns the front's last Outcome.

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"backhand/candidacy"
+	"backhand/gossip/admit"
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/hop"
@@ -121,7 +122,7 @@ func TestAgentsOverTCP(t *testing.T) {
 		return h
 	}
 	start("front", frontLn, &Site{Routes: routes})
-	member := start("www1", memberLn, &Site{Origins: []*Origin{{Farm: "web", URL: u, Meter: node.NewMeter(4, now)}}})
+	member := start("www1", memberLn, &Site{Origins: []*Origin{{Farm: "web", URL: u, Meter: admit.NewMeter(4, now)}}})
 	postMany(t, "http://"+frontLn.Addr().String()+"/", 8, 20)
 	if err := member.Drain(t.Context()); err != nil { // returns after the last Done
 		t.Fatal(err)

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"backhand/gossip/admit"
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
@@ -22,7 +23,7 @@ import (
 
 // admitAtOrigin counts the request at the local origin, unless that exceeds the front's limit.
 func (at *attempt) admitAtOrigin() bool {
-	job := node.Job{Class: at.x.endpointKey(), Limit: math.Inf(1), Stream: at.isStream, Pinned: at.pinned}
+	job := admit.Job{Class: at.x.endpointKey(), Limit: math.Inf(1), Stream: at.isStream, Pinned: at.pinned}
 	job.File, job.Page = at.class.IsFile(), at.x.isPageLoad()
 	job.Poll = at.isStream && !at.x.isDeclaredStream()
 	if at.x.query != "" { // the search /?s=x costs more than /, and misses page caches
@@ -108,7 +109,7 @@ func (at *attempt) source() overload.Source {
 }
 
 // joinConnQueue is called when the attempt has to wait for a free connection.
-func (at *attempt) joinConnQueue() node.QueueGroups {
+func (at *attempt) joinConnQueue() admit.QueueGroups {
 	at.metQueue = true
 	return at.source().Groups()
 }

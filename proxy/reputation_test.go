@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"backhand/gossip/node"
+	"backhand/gossip/admit"
 	"backhand/proxy/route"
 )
 
@@ -50,8 +50,8 @@ var queueLayouts = map[string]func(l *lab, front *Site){
 
 func newLimitedOrigin() *Origin {
 	o := newTestOrigin("web", localOriginAddr)
-	o.Meter.Configure(node.MeterOptions{Slots: 1, Protect: true}, time.Now())
-	o.Meter.Restore(node.MeterState{Limit: 1, PageSeconds: pageTime.Seconds()})
+	o.Meter.Configure(admit.MeterOptions{Slots: 1, Protect: true}, time.Now())
+	o.Meter.Restore(admit.MeterState{Limit: 1, PageSeconds: pageTime.Seconds()})
 	return o
 }
 

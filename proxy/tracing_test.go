@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"backhand/gossip/admit"
 	"backhand/gossip/node"
 	"backhand/proxy/internal/tracecontext"
 	"backhand/proxy/route"
@@ -345,7 +346,7 @@ func TestTracingConnectionQueue(t *testing.T) {
 func TestTracingOverloadQueue(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		own := newTestOrigin("web", tracedOrigin)
-		own.Meter.Configure(node.MeterOptions{Slots: 2, Protect: true}, time.Now())
+		own.Meter.Configure(admit.MeterOptions{Slots: 2, Protect: true}, time.Now())
 		workers := make(chan struct{}, 2)
 		l.serve(tracedOrigin, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
 			workers <- struct{}{}

@@ -1,4 +1,4 @@
-package status
+package status_test
 
 import (
 	"net/http"
@@ -6,6 +6,9 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+
+	"backhand/status"
+	"backhand/status/page"
 )
 
 // isAllowedAddr reports whether an address is allowed to see the status page in these tests.
@@ -58,7 +61,7 @@ func TestAccessControl(t *testing.T) {
 		{"no name", peer, []string{`Forwarded: ="10.58.4.1"`}, 403},
 		{"missing separator", peer, []string{`Forwarded: for=10.58.4.1 by=10.58.4.1`}, 403},
 	}
-	h := NewHandler(Config{Source: sampleSource, Allow: isAllowedAddr, Now: fixedNow})
+	h := page.NewHandler(page.Config{Source: status.SampleSource, Allow: isAllowedAddr, Now: status.FixedNow})
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			for _, path := range []string{"", "view.json", "style.css", "nothing"} {
@@ -88,7 +91,7 @@ func TestAccessControl(t *testing.T) {
 func repeat(word string, n int) string { return strings.Repeat(word+",", n-1) + word }
 
 func TestDefaultAccessIsLoopbackOnly(t *testing.T) {
-	h := NewHandler(Config{Source: sampleSource})
+	h := page.NewHandler(page.Config{Source: status.SampleSource})
 	for peer, want := range map[string]int{"127.0.0.1:1": 200, "[::1]:1": 200, "10.58.4.1:1": 403} {
 		r := httptest.NewRequest(http.MethodGet, "/backhand/style.css", nil)
 		r.RemoteAddr = peer

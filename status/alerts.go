@@ -23,7 +23,7 @@ const (
 // Otherwise several restarts in a row would add up to an outage.
 func (cs *clusterStatus) isRestarting(f *farmStatus) bool {
 	return f.pages == nil && slices.ContainsFunc(cs.info.Releases, func(r Release) bool {
-		isInstalling := cs.now.Sub(r.Ended) <= maxSnapshotAge
+		isInstalling := cs.now.Sub(r.Ended) <= MaxSnapshotAge
 		return r.Farm == f.name && isInstalling && cs.now.Sub(r.Began) < releaseWindow
 	})
 }

@@ -1,6 +1,6 @@
 //go:build chromium
 
-package status
+package status_test
 
 import (
 	"context"
@@ -24,6 +24,8 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	"backhand/gossip/gossiptest/lab"
+	"backhand/status"
+	"backhand/status/page"
 )
 
 var screenshotDir = flag.String("shots", "", "write screenshots of the page into this `folder`")
@@ -72,24 +74,24 @@ func (b tab) screenshot(name string) {
 	}
 }
 
-// serve starts a server for the simulated cluster's status page and returns its URL. Each request
+// servePage starts a server for the simulated cluster's status page and returns its URL. Each request
 // advances the simulation by a second. The last argument is an optional hook that can intercept a
 // request: it returns true if it has written the response itself.
-func (s *simCluster) serve(t *testing.T, broken func(http.ResponseWriter, *http.Request) bool) string {
+func servePage(s *status.SimCluster, t *testing.T, broken func(http.ResponseWriter, *http.Request) bool) string {
 	var mu sync.Mutex
-	h := NewHandler(Config{Source: s.source, Now: s.clock, Explain: func(_, target string, _ netip.Addr) Explanation {
-		return Explanation{Chosen: "www1", Answer: target}
+	h := page.NewHandler(page.Config{Source: s.Source, Now: s.Clock, Explain: func(_, target string, _ netip.Addr) page.Explanation {
+		return page.Explanation{Chosen: "www1", Answer: target}
 	}})
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if broken == nil || !broken(w, r) {
 			mu.Lock()
 			defer mu.Unlock()
-			s.advance(1)
+			s.Advance(1)
 			h.ServeHTTP(w, r)
 		}
 	}))
 	t.Cleanup(server.Close)
-	return server.URL + DefaultPrefix
+	return server.URL + page.DefaultPrefix
 }
 
 const showsNoDataWarning = `getComputedStyle($("#old")).visibility === "visible" && getComputedStyle($("h1")).visibility === "hidden"`
@@ -128,12 +130,12 @@ func checkLegibility(b tab) {
 	if *screenshotDir != "" {
 		seconds, schemes = 900, append(schemes, "forced")
 	}
-	some, hostile := newEventfulCluster(14, seconds).serve(b.t, nil), newSimCluster(3)
-	hostile.setDown(hostile.addNode(injectionName(), "web").Name, injectionName()[:64])
+	some, hostile := servePage(status.NewEventfulCluster(14, seconds), b.t, nil), status.NewSimCluster(3)
+	hostile.SetDown(hostile.AddNode(status.InjectionName(), "web").Name, status.InjectionName()[:64])
 	for name, url := range map[string]string{
-		"well": newSimCluster(3).advance(seconds).serve(b.t, nil), "trouble": some, "details": some + "?member=api3&url=/cart", "table": some + "?as=table",
-		"flow": newEventfulCluster(9, seconds).serve(b.t, nil) + "?farm=web", "outage": newTwoSiteCluster().stopDatabase().advance(10).serve(b.t, nil),
-		"many": newEventfulCluster(494, seconds).serve(b.t, nil), "hostile": hostile.serve(b.t, nil),
+		"well": servePage(status.NewSimCluster(3).Advance(seconds), b.t, nil), "trouble": some, "details": some + "?member=api3&url=/cart", "table": some + "?as=table",
+		"flow": servePage(status.NewEventfulCluster(9, seconds), b.t, nil) + "?farm=web", "outage": servePage(status.NewTwoSiteCluster().StopDatabase().Advance(10), b.t, nil),
+		"many": servePage(status.NewEventfulCluster(494, seconds), b.t, nil), "hostile": servePage(hostile, b.t, nil),
 	} {
 		if *screenshotDir == "" && name == "trouble" {
 			continue // the "details" case covers this
@@ -167,7 +169,7 @@ func checkLegibility(b tab) {
 }
 
 func checkKeyboard(b tab) {
-	b.run(chromedp.EmulateViewport(1280, 800), chromedp.Navigate(newEventfulCluster(14, 30).serve(b.t, nil)))
+	b.run(chromedp.EmulateViewport(1280, 800), chromedp.Navigate(servePage(status.NewEventfulCluster(14, 30), b.t, nil)))
 	b.waitUntil(`window.loadedOnce = true`)
 	b.press(`a.host[href="?member=www1"]`, kb.ArrowRight+kb.Enter)
 	b.waitUntil(`document.activeElement === $("#one h2") && $(".command code").textContent === "backhand drain www2 --wait" && location.search === "?member=www2"`)
@@ -184,7 +186,7 @@ func checkKeyboard(b tab) {
 }
 
 func checkWithoutScript(b tab) {
-	b.run(emulation.SetScriptExecutionDisabled(true), chromedp.Navigate(newEventfulCluster(14, 30).serve(b.t, nil)+"?refresh=0"))
+	b.run(emulation.SetScriptExecutionDisabled(true), chromedp.Navigate(servePage(status.NewEventfulCluster(14, 30), b.t, nil)+"?refresh=0"))
 	b.press(`[type=search]`, "api"+kb.Enter)
 	b.waitUntil(`$("#found").textContent === "4 found" && !$(".js")`)
 	b.press(`a.host.failing`, kb.Enter)
@@ -197,7 +199,7 @@ func checkWithoutScript(b tab) {
 // updates from a running agent. The tests in cmd/backhand cover an agent that has stopped.
 func checkStaleDataWarning(b tab) {
 	var scriptless, loggedOut atomic.Bool
-	url := newSimCluster(3).serve(b.t, func(w http.ResponseWriter, r *http.Request) bool {
+	url := servePage(status.NewSimCluster(3), b.t, func(w http.ResponseWriter, r *http.Request) bool {
 		if loggedOut.Load() || (scriptless.Load() && strings.HasSuffix(r.URL.Path, ".js")) {
 			fmt.Fprint(w, "<h1>Please log in</h1>")
 			return true

@@ -1,10 +1,8 @@
 package status
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"backhand/gossip/finding"
@@ -46,45 +44,12 @@ func (cs *clusterStatus) missingCertificateCause() []trackedCause {
 	if len(names) == 0 {
 		return nil
 	}
-	text := shortenName(human.Printable(names[0])) + " has no certificate"
+	text := ShortenName(human.Printable(names[0])) + " has no certificate"
 	if len(names) > 1 {
-		text = fmt.Sprintf("%s and %d more have no certificate", shortenName(human.Printable(names[0])), len(names)-1)
+		text = fmt.Sprintf("%s and %d more have no certificate", ShortenName(human.Printable(names[0])), len(names)-1)
 	}
 	return []trackedCause{{causeKey: causeKey{kind: causeMissingCertificate}, Cause: Cause{
 		Level: finding.LevelErrors, Text: text, Finding: finding.Certificate.Name, What: "clients fail the TLS handshake",
 		Subject: human.Printable(slices.Min(names)),
 	}}}
-}
-
-// urgentCertificates returns the first few certificates: those with errors, then by expiry.
-func (v *View) urgentCertificates(c pageOptions) truncatedList[Certificate] {
-	return truncateList(slices.SortedStableFunc(slices.Values(v.Certificates), func(a, b Certificate) int {
-		return cmp.Or(cmp.Compare(boolToFloat(b.Error != ""), boolToFloat(a.Error != "")), a.Until.Compare(b.Until))
-	}), 5, c, "certificates")
-}
-
-// expiryText describes when the certificate expires and when it is ordered next.
-func (c Certificate) expiryText(now time.Time) string {
-	text := "expires " + c.Until.Format(time.DateOnly) + ", in " + formatRoughDuration(c.Until.Sub(now))
-	switch {
-	case c.Until.IsZero():
-		text = "not issued yet"
-	case c.Until.Before(now):
-		text = "expired " + formatRoughDuration(now.Sub(c.Until)) + " ago"
-	}
-	if c.Renew.After(now) {
-		text += "; next order in " + formatRoughDuration(c.Renew.Sub(now))
-	}
-	return text
-}
-
-func (c Certificate) terminalLine(now time.Time) string {
-	text := strings.Join(c.Names, ", ") + ": " + c.expiryText(now)
-	if c.OrderedBy != "" {
-		text += "; ordered by " + c.OrderedBy
-	}
-	if c.Error != "" {
-		text += "; " + c.Error
-	}
-	return text
 }

@@ -24,9 +24,9 @@ type clusterStatus struct {
 	farms            []*farmStatus  // sorted by name; at most maxFarms
 	nodesWithoutFarm []*memberStatus
 
-	requestRate, errorRate float64   // per second, across all farms; requests include maintenance pages
-	abandonedRate          float64   // likewise
-	activeFronts           int       // load balancers with recent requests
+	requestRate, errorRate float64 // per second, across all farms; requests include maintenance pages
+	abandonedRate          float64 // likewise
+	activeFronts           int     // load balancers with recent requests
 
 	maintenance       farmStatus // only the traffic; its errorsByMember has the names of routes
 	maintenanceFronts []string
@@ -196,7 +196,7 @@ func (f *farmStatus) memberCount() int {
 	return len(f.info.Members) + f.info.Others.Members
 }
 
-func (f *farmStatus) errorRatio() float64 { return finiteOrZero(f.traffic.Errors / f.traffic.Requests) }
+func (f *farmStatus) errorRatio() float64 { return FiniteOrZero(f.traffic.Errors / f.traffic.Requests) }
 
 // maxUtilizationAfterLoss is the highest utilization that a farm may reach after losing its spares.
 const maxUtilizationAfterLoss = 0.95
@@ -219,7 +219,7 @@ func (f *farmStatus) computeUtilization() {
 		if m.utilization == nil {
 			return
 		}
-		size := m.capacity() * cmp.Or(finiteOrZero(m.member.Mu()), finiteOrZero(f.info.Mu), 1)
+		size := m.capacity() * cmp.Or(FiniteOrZero(m.member.Mu()), FiniteOrZero(f.info.Mu), 1)
 		sizes = append(sizes, size)
 		load = load + size**m.utilization
 		capacity = capacity + size
@@ -227,7 +227,7 @@ func (f *farmStatus) computeUtilization() {
 	if !(capacity > 0) {
 		return
 	}
-	f.utilization = new(finiteOrZero(load / capacity))
+	f.utilization = new(FiniteOrZero(load / capacity))
 	slices.Sort(sizes)
 	spare := 0
 	for _, size := range slices.Backward(sizes[1:]) {

@@ -1,4 +1,4 @@
-package status
+package status_test
 
 import (
 	"encoding/json"
@@ -14,6 +14,9 @@ import (
 	"backhand/candidacy"
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
+	"backhand/status"
+	"backhand/status/page"
+	"backhand/status/term"
 )
 
 // All status outputs must agree with the balancer on which members are available. A member is
@@ -24,13 +27,13 @@ func TestAllOutputsAgreeWithBalancer(t *testing.T) {
 		t.Fatal(errs)
 	}
 	var s *node.Snapshot
-	src := func() (*node.Snapshot, Info) { return s, sampleInfo() }
-	h := NewHandler(Config{Source: src, Metrics: newMetrics(src, fixedNow).Handler(), Now: fixedNow})
+	src := func() (*node.Snapshot, status.Info) { return s, status.SampleInfo() }
+	h := page.NewHandler(page.Config{Source: src, Metrics: status.NewMetricsWithClock(src, status.FixedNow).Handler(), Now: status.FixedNow})
 	rapid.Check(t, func(rt *rapid.T) {
-		s = drawCluster(rt)
-		var v View
+		s = status.DrawCluster(rt)
+		var v status.View
 		var terminal strings.Builder
-		if err := json.Unmarshal(serveRequest(h, "GET", "/backhand/view.json").Body.Bytes(), &v); err != nil || v.WriteTable(&terminal, 0) != nil {
+		if err := json.Unmarshal(serveRequest(h, "GET", "/backhand/view.json").Body.Bytes(), &v); err != nil || term.WriteTable(v, &terminal, 0) != nil {
 			rt.Fatal(err)
 		}
 		page, metrics := elements(t, serveRequest(h, "GET", "/backhand/").Body.Bytes()), serveRequest(h, "GET", "/backhand/metrics").Body.String()
@@ -42,15 +45,15 @@ func TestAllOutputsAgreeWithBalancer(t *testing.T) {
 			if len(f.Members) == 0 {
 				continue
 			}
-			req := &candidacy.Request{Farm: f, Now: now}
+			req := &candidacy.Request{Farm: f, Now: status.Now}
 			left := chain.Select(req, candidacy.AppendCandidates(nil, req, nil))
-			want := len(slices.DeleteFunc(left, func(m *node.Member) bool { return m.Live.Unreachable(now) }))
+			want := len(slices.DeleteFunc(left, func(m *node.Member) bool { return m.Live.Unreachable(status.Now) }))
 			of := fmt.Sprintf("%d of %d", want, len(f.Members))
 			section := page["section"][slices.IndexFunc(page["section"], func(n *html.Node) bool { return attr(n, "data-farm") == f.Name })]
 			shown := 0
 			for _, a := range hostElements(elements(t, serveRequest(h, "GET", "/backhand/?farm="+f.Name).Body.Bytes())) {
 				for n := range a.Descendants() {
-					isInService := attr(n, "class") == string(Well) || attr(n, "class") == string(Failing)
+					isInService := attr(n, "class") == string(status.Well) || attr(n, "class") == string(status.Failing)
 					if isInService && slices.Contains(strings.Fields(textContent(n)), f.Name) {
 						shown++
 					}
@@ -59,7 +62,7 @@ func TestAllOutputsAgreeWithBalancer(t *testing.T) {
 			_, users, _ := strings.Cut(terminal.String(), "TRAFFIC TO")
 			for where, right := range map[string]bool{
 				"page":     strings.Contains(textContent(section), "Available"+of) && shown == want,
-				"JSON":     slices.ContainsFunc(v.AllFarms, func(g FarmFigures) bool { return g.Name == f.Name && g.CanServe == want }),
+				"JSON":     slices.ContainsFunc(v.AllFarms, func(g status.FarmFigures) bool { return g.Name == f.Name && g.CanServe == want }),
 				"metrics":  strings.Contains(metrics, fmt.Sprintf("backhand_farm_members_serving{farm=%q} %d\n", f.Name, want)),
 				"terminal": strings.Contains(regexp.MustCompile(`\n`+f.Name+` .*`).FindString(users), " "+of+" "),
 				"verdict":  want > 0 || f.Name != "web" || v.Verdict.Level > finding.LevelWell,

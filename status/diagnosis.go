@@ -226,7 +226,7 @@ func (cs *clusterStatus) diagnoseNow(f *farmStatus) diagnosis {
 		return diagnoseShared(f.problemLabel(), e.all, "slow")
 	case overload != nil, mayBeLoad:
 		text := fmt.Sprintf("; requests have risen from %s/s to %s/s, and backhand top shows whose",
-			formatRate(p.onset.usualRate), formatRate(rate))
+			FormatRate(p.onset.usualRate), FormatRate(rate))
 		return diagnosis{code: diagnosisUnclear, explanation: unclearCause + text}
 	case failsOnAllHosts:
 		return diagnoseShared(f.problemLabel(), e.all, "failing")
@@ -255,14 +255,14 @@ func (f *farmStatus) isInMaintenance() bool {
 func diagnoseHosts(failing []*memberStatus) diagnosis {
 	// Balancing has already routed around a host that is cut off, so another one is more urgent.
 	first := failing[max(slices.IndexFunc(failing, func(m *memberStatus) bool { return !m.isCutOff() }), 0)]
-	subject := trackedCause{}.withMembers(failing).subjectText()
+	subject := trackedCause{}.withMembers(failing).SubjectText()
 	explanation := "Only " + subject + " is affected, and the others serve"
 	if len(failing) > 1 {
 		explanation = "Only " + subject + " are affected, and the others serve"
 	}
 	if first.hasFullDisk() {
 		return diagnosis{
-			diagnosisHost, explanation + "; the disk of " + shortenName(human.Printable(first.member.Name)) + " is full",
+			diagnosisHost, explanation + "; the disk of " + ShortenName(human.Printable(first.member.Name)) + " is full",
 			"free disk space there, and restart the application if it does not recover",
 		}
 	}
@@ -274,16 +274,16 @@ func diagnoseHosts(failing []*memberStatus) diagnosis {
 func (f *farmStatus) findMissingMembers(onset time.Time) []*memberStatus {
 	return slices.DeleteFunc(slices.Clone(f.members), func(m *memberStatus) bool {
 		isAbsent := m.condition == Aside || (m.condition == Lost && m.isCutOff())
-		return !isAbsent || onset.Sub(m.conditionSince) > maxUsualSteps*stepDuration
+		return !isAbsent || onset.Sub(m.conditionSince) > maxUsualSteps*StepDuration
 	})
 }
 
 func diagnoseMissingHosts(missing []*memberStatus) diagnosis {
-	remedy := "put " + shortenName(human.Printable(missing[0].member.Name)) + " back in service, or add a server"
+	remedy := "put " + ShortenName(human.Printable(missing[0].member.Name)) + " back in service, or add a server"
 	if missing[0].isCutOff() {
 		remedy = missing[0].describeRemedy()
 	}
-	return diagnosis{diagnosisHost, "The other hosts cannot keep up without " + trackedCause{}.withMembers(missing).subjectText(), remedy}
+	return diagnosis{diagnosisHost, "The other hosts cannot keep up without " + trackedCause{}.withMembers(missing).SubjectText(), remedy}
 }
 
 // diagnoseRelease blames the releases. hitsOthers says that hosts without them fail too.
@@ -297,10 +297,10 @@ func diagnoseRelease(releases []Release, hitsOthers bool) diagnosis {
 	releases = slices.DeleteFunc(slices.Clone(releases), func(r Release) bool { return r.Version != latest.Version })
 	first := slices.MinFunc(releases, byStart)
 	var names []string
-	for _, r := range releases[:min(len(releases), maxNamedMembers)] {
-		names = append(names, shortenName(human.Printable(r.Member)))
+	for _, r := range releases[:min(len(releases), MaxNamedMembers)] {
+		names = append(names, ShortenName(human.Printable(r.Member)))
 	}
-	hosts := Cause{Members: names, More: len(releases) - len(names)}.subjectText()
+	hosts := Cause{Members: names, More: len(releases) - len(names)}.SubjectText()
 	d := diagnosis{
 		code:        diagnosisRelease,
 		explanation: "This began with the deployment of " + cmp.Or(human.Printable(first.Version), "a release") + " on " + hosts,
@@ -322,7 +322,7 @@ func diagnoseShared(name string, all []*memberStatus, state string) diagnosis {
 		d = diagnosis{diagnosisShared, "The only host of " + name + " is " + state, "check the application and its database"}
 	}
 	if full := slices.DeleteFunc(slices.Clone(all), func(m *memberStatus) bool { return !m.hasFullDisk() }); len(full) > 0 {
-		d.explanation += "; the disk of " + trackedCause{}.withMembers(full).subjectText() + " is full"
+		d.explanation += "; the disk of " + trackedCause{}.withMembers(full).SubjectText() + " is full"
 		d.remedy = "free disk space, and " + d.remedy
 	}
 	return d
@@ -340,7 +340,7 @@ func (m *memberStatus) hasFullDisk() bool {
 
 // describeRemedy returns the advice for a member that fails while others serve.
 func (m *memberStatus) describeRemedy() string {
-	name := shortenName(human.Printable(m.member.Name))
+	name := ShortenName(human.Printable(m.member.Name))
 	switch {
 	case m.state() == Stale && m.member.Node != nil:
 		return "start the host and its agent; if it is gone for good, run backhand forget " + human.NodeArgument(m.member.Name, m.member.Node.Addr.String())

@@ -1,12 +1,10 @@
 package status
 
 import (
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"backhand/candidacy"
 	"backhand/gossip/node"
 )
 
@@ -33,17 +31,5 @@ func TestDiagnosisNamesOnlyTheHostsWithTheNewVersion(t *testing.T) {
 	d := diagnoseRelease([]Release{{Member: "www2", Version: "v2", Previous: "v1", Began: now}, rolledBack}, false)
 	if want := "This began with the deployment of v2 on www2"; d.explanation != want || !strings.HasSuffix(d.remedy, "v1") {
 		t.Errorf("got %+v, want %q", d, want)
-	}
-}
-
-func TestAutoIsOneStepUntilItIsExpanded(t *testing.T) {
-	chain := slices.Concat([]string{"bySession"}, candidacy.DefaultChain(), []string{"addSession after=" + strings.Repeat("A,", 40)})
-	r := RouteView{Farm: "web", Chain: chain, AutoAt: []int{1}}
-	var steps []string
-	for _, s := range r.chainFunnel(false) {
-		steps = append(steps, s.Step)
-	}
-	if got := strings.Join(steps, " "); got != "candidates bySession auto addSession" || len(r.chainFunnel(true)) != 1+len(chain) {
-		t.Errorf("got %q, and expanded %+v", got, r.chainFunnel(true))
 	}
 }

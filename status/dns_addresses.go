@@ -3,7 +3,6 @@ package status
 import (
 	"cmp"
 	"slices"
-	"strings"
 
 	"backhand/gossip/finding"
 	"backhand/gossip/text/human"
@@ -37,8 +36,8 @@ func newDNSAddresses(all []DNSAddress) []DNSAddress {
 	return out
 }
 
-// label names the address's host, and any state but serving.
-func (a DNSAddress) label() string {
+// Label names the address's host, and any state but serving.
+func (a DNSAddress) Label() string {
 	if a.Host == "" || a.State == "" || a.State == "serving" {
 		return cmp.Or(a.Host, a.State, "not managed")
 	}
@@ -54,37 +53,16 @@ func (cs *clusterStatus) failingAddressCause() (all []trackedCause) {
 			continue
 		}
 		c := trackedCause{causeKey: causeKey{kind: causeFailingAddress}, Cause: Cause{
-			Level: finding.LevelErrors, Text: "Clients cannot reach " + shortenName(a.Name), Finding: finding.DNSFailover.Name, Subject: a.Name,
-			What: a.Name + " points at " + a.Address + " (" + a.label() + "), where requests fail without reaching the site",
+			Level: finding.LevelErrors, Text: "Clients cannot reach " + ShortenName(a.Name), Finding: finding.DNSFailover.Name, Subject: a.Name,
+			What: a.Name + " points at " + a.Address + " (" + a.Label() + "), where requests fail without reaching the site",
 		}}
 		if !slices.ContainsFunc(addrs, func(o DNSAddress) bool { return o.Name == a.Name && o.Published && !o.Failing }) {
 			return []trackedCause{c}
 		}
 		if all == nil {
-			c.Level, c.Text = finding.LevelLook, "Clients of "+shortenName(a.Name)+" can fail"
+			c.Level, c.Text = finding.LevelLook, "Clients of "+ShortenName(a.Name)+" can fail"
 			all = append(all, c)
 		}
 	}
 	return all
-}
-
-// describeDNSAddresses returns a line for each name, such as "example.com points at 192.0.2.1
-// (www1)", and one for each address that is not published.
-func describeDNSAddresses(all []DNSAddress) (lines []string) {
-	var published, others []string
-	for i, a := range all {
-		text := a.Address + " (" + a.label() + ")"
-		if a.Published {
-			published = append(published, text)
-		} else {
-			others = append(others, strings.TrimSuffix(a.Name+" omits "+text+": "+a.Reason, ": "))
-		}
-		if i+1 == len(all) || all[i+1].Name != a.Name {
-			lines = append(lines, a.Name+" points at "+cmp.Or(strings.Join(published, ", "), "no address"))
-			lines = append(lines, others...)
-			published = nil
-			others = nil
-		}
-	}
-	return lines
 }

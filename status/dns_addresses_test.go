@@ -1,31 +1,12 @@
 package status
 
 import (
-	"slices"
 	"testing"
 	"time"
 
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
 )
-
-func TestDescribeDNSAddresses(t *testing.T) {
-	got := describeDNSAddresses([]DNSAddress{
-		{Name: "a.test", Address: "192.0.2.1", Host: "www1", Reason: "it is drained"},
-		{Name: "a.test", Address: "192.0.2.2", Host: "www2", Published: true},
-		{Name: "a.test", Address: "192.0.2.9", Published: true},
-		{Name: "b.test", Address: "192.0.2.1", Host: "www1"},
-	})
-	want := []string{
-		"a.test points at 192.0.2.2 (www2), 192.0.2.9 (not managed)",
-		"a.test omits 192.0.2.1 (www1): it is drained",
-		"b.test points at no address",
-		"b.test omits 192.0.2.1 (www1)",
-	}
-	if !slices.Equal(got, want) {
-		t.Errorf("got %q, want %q", got, want)
-	}
-}
 
 func TestVerdictIncludesWhatClientsSee(t *testing.T) {
 	alive := DNSAddress{Name: "a.test", Address: "192.0.2.1", Published: true}

@@ -148,17 +148,17 @@ const (
 	eventReopenWindow = 6 * time.Second
 	// An event continues in a new process that sees the same condition within eventResumeWindow.
 	eventResumeWindow = 10 * time.Second
-	// eventStateErrors is the State of an event in which a farm's clients got errors.
-	eventStateErrors = "errors"
-	// eventStateHanging is the State of an event in which a farm's clients got no response.
-	eventStateHanging = "hanging"
+	// EventStateErrors is the State of an event in which a farm's clients got errors.
+	EventStateErrors = "errors"
+	// EventStateHanging is the State of an event in which a farm's clients got no response.
+	EventStateHanging = "hanging"
 )
 
 // causeEventStates has the Event.State of the causes that are not the state of a member.
 var causeEventStates = map[causeKind]string{
-	causeFailedRequests:   eventStateErrors,
+	causeFailedRequests:   EventStateErrors,
 	causeClosedFarm:       "denied",
-	causeHangingFarm:      eventStateHanging,
+	causeHangingFarm:      EventStateHanging,
 	causeFailedHandshakes: "handshake",
 	causeMaintenance:      "maintenance",
 }
@@ -267,7 +267,7 @@ func (h *History) openIncident(members []*memberStatus, cs *clusterStatus) {
 		e.Who = n.By
 	}
 	if len(members) > 1 {
-		e.Member, e.Why = "", trackedCause{}.withMembers(members).subjectText()+": "+e.Why
+		e.Member, e.Why = "", trackedCause{}.withMembers(members).SubjectText()+": "+e.Why
 	}
 	all := &incident{
 		log: &h.events, event: h.events.begin(e, cs.now), condition: first.condition, activeMembers: len(members),
@@ -293,7 +293,7 @@ func (h *History) recordOutages(cs *clusterStatus) {
 		if isOutage[c.causeKey] && h.outages[c.causeKey] == nil {
 			e := Event{At: cs.causeStart(c.causeKey), Farm: c.Farm, State: state, Why: c.What}
 			if len(c.Members) > 0 || c.kind == causeFailedRequests {
-				e.Why = c.subjectText() + ": " + c.What
+				e.Why = c.SubjectText() + ": " + c.What
 			}
 			h.outages[c.causeKey] = h.events.begin(e, now)
 		}
@@ -308,24 +308,4 @@ func (h *History) recordOutages(cs *clusterStatus) {
 			delete(h.outages, key)
 		}
 	}
-}
-
-// isUnplanned reports whether the event is a failure rather than an operator action.
-func (e Event) isUnplanned() bool {
-	return e.Who == "" && slices.Contains([]State{Down, Unreachable, Out, Stale, Unknown, State(Failing), eventStateErrors, eventStateHanging, "denied", "handshake"}, State(e.State))
-}
-
-// durationText returns text such as "for 34 s" or "2 min so far", or "" for an instantaneous event.
-func (e Event) durationText(now time.Time) string {
-	switch {
-	case e.Until.IsZero():
-		return formatRoughDuration(now.Sub(e.At)) + " so far"
-	case e.EndUnknown && e.Until.Sub(e.At) < time.Second:
-		return "end unknown"
-	case e.EndUnknown:
-		return "for at least " + formatRoughDuration(e.Until.Sub(e.At))
-	case e.Until.Equal(e.At):
-		return ""
-	}
-	return "for " + formatRoughDuration(e.Until.Sub(e.At))
 }

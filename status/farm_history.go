@@ -98,7 +98,7 @@ func (p *farmHistory) recordResults(f *farmStatus, now time.Time, elapsed time.D
 // usualRate returns the farm's mean rate of requests before the given time, if that is known.
 func (cs *clusterStatus) usualRate(f *farmStatus, before time.Time) (rate float64, isKnown bool) {
 	points := cs.history.farmPoints[f.name]
-	newer := int(cs.now.Sub(before)/stepDuration) + 2 // a point covers the step before it too
+	newer := int(cs.now.Sub(before)/StepDuration) + 2 // a point covers the step before it too
 	points = points[:max(len(points)-newer, 0)]
 	points = points[max(len(points)-maxUsualSteps, 0):]
 	if len(points) < minUsualSteps {

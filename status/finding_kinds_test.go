@@ -16,8 +16,8 @@ import (
 
 var rewriteManual = flag.Bool("rewrite", false, "regenerate the manual's reference pages")
 
-// checkGeneratedPage compares the generated part of a manual page with want.
-func checkGeneratedPage(t *testing.T, page, want string) {
+// CheckGeneratedPage compares the generated part of a manual page with want.
+func CheckGeneratedPage(t *testing.T, page, want string) {
 	t.Helper()
 	marker := "<!-- The rest is generated: go test ./status -run " + t.Name() + " -rewrite -->\n"
 	file := "../contrib/docs/" + page
@@ -41,7 +41,7 @@ func TestFindingsPage(t *testing.T) {
 	for k := range finding.All() {
 		table += "| `" + k.Name + "` | " + k.Meaning + " | " + k.Fix + " |\n"
 	}
-	checkGeneratedPage(t, "reference/findings.md", table)
+	CheckGeneratedPage(t, "reference/findings.md", table)
 }
 
 // Each declared kind must be reported somewhere, and the exported constants must be declared.

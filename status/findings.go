@@ -32,14 +32,6 @@ func newFindings(info Info, now time.Time) []finding.Finding {
 	return out
 }
 
-// findingAgeText returns text such as "for 3 min", or "" if the finding's start is unknown.
-func (v View) findingAgeText(f finding.Finding) string {
-	if f.Since.IsZero() {
-		return ""
-	}
-	return "for " + formatSeconds(max(0, v.Now.Sub(f.Since)).Seconds())
-}
-
 // findingHeadline returns the verdict's text for a kind, or "" if the kind does not affect it.
 func findingHeadline(kind, agent string) string {
 	k := finding.ByName(kind)

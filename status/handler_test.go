@@ -1,24 +1,21 @@
-package status
+package status_test
 
 import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/google/go-cmp/cmp"
 
-	"backhand/gossip/node"
+	"backhand/status"
+	"backhand/status/page"
 )
-
-func fixedNow() time.Time { return now }
-
-func sampleSource() (*node.Snapshot, Info) { return sampleCluster(), sampleInfo() }
 
 // serveRequest sends a request from loopback to a handler.
 func serveRequest(h http.Handler, method, path string) *httptest.ResponseRecorder {
@@ -30,8 +27,8 @@ func serveRequest(h http.Handler, method, path string) *httptest.ResponseRecorde
 }
 
 func TestEndpoints(t *testing.T) {
-	metrics := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { writeText(w, 200, "figures") })
-	h := NewHandler(Config{Source: sampleSource, Metrics: metrics, Now: fixedNow})
+	metrics := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "figures") })
+	h := page.NewHandler(page.Config{Source: status.SampleSource, Metrics: metrics, Now: status.FixedNow})
 	tests := []struct {
 		method, path string
 		status       int
@@ -102,7 +99,7 @@ func TestTrailingSlashRedirectRequiresAccess(t *testing.T) {
 			r := httptest.NewRequest("GET", tt.target, nil)
 			r.RemoteAddr = tt.from
 			w := httptest.NewRecorder()
-			NewHandler(Config{Prefix: tt.prefix, Source: sampleSource, Now: fixedNow}).ServeHTTP(w, r)
+			page.NewHandler(page.Config{Prefix: tt.prefix, Source: status.SampleSource, Now: status.FixedNow}).ServeHTTP(w, r)
 			if got := w.Header().Get("Location"); w.Code != tt.status || got != tt.location {
 				t.Errorf("%d to %q, want %d to %q", w.Code, got, tt.status, tt.location)
 			}
@@ -111,13 +108,13 @@ func TestTrailingSlashRedirectRequiresAccess(t *testing.T) {
 }
 
 func TestMetricsEndpointIsOptional(t *testing.T) {
-	if w := serveRequest(NewHandler(Config{Source: sampleSource}), "GET", "/backhand/metrics"); w.Code != 404 {
+	if w := serveRequest(page.NewHandler(page.Config{Source: status.SampleSource}), "GET", "/backhand/metrics"); w.Code != 404 {
 		t.Errorf("got status %d, want 404", w.Code)
 	}
 }
 
 func TestCustomPrefix(t *testing.T) {
-	h := NewHandler(Config{Source: sampleSource, Prefix: "/ops/map/", Now: fixedNow})
+	h := page.NewHandler(page.Config{Source: status.SampleSource, Prefix: "/ops/map/", Now: status.FixedNow})
 	if w := serveRequest(h, "GET", "/ops/map/live"); w.Code != 200 {
 		t.Errorf("custom prefix: got status %d, want 200", w.Code)
 	}
@@ -128,8 +125,8 @@ func TestCustomPrefix(t *testing.T) {
 
 func TestAnybodyMayProbe(t *testing.T) {
 	var notReady error
-	h := NewHandler(Config{
-		Source: sampleSource, Allow: func(netip.Addr) bool { return false }, Ready: func(context.Context) error { return notReady },
+	h := page.NewHandler(page.Config{
+		Source: status.SampleSource, Allow: func(netip.Addr) bool { return false }, Ready: func(context.Context) error { return notReady },
 	})
 	for _, want := range []int{200, 503} {
 		for path, want := range map[string]int{"ready": want, "live": 200, "": 403, "view.json": 403, "ready/": 403} {
@@ -142,14 +139,14 @@ func TestAnybodyMayProbe(t *testing.T) {
 }
 
 func TestJSONAndPageShowSameView(t *testing.T) {
-	h := NewHandler(Config{Source: sampleSource, Now: fixedNow})
-	var got View
+	h := page.NewHandler(page.Config{Source: status.SampleSource, Now: status.FixedNow})
+	var got status.View
 	if err := json.Unmarshal(serveRequest(h, "GET", "/backhand/view.json").Body.Bytes(), &got); err != nil {
 		t.Fatal(err)
 	}
-	info := sampleInfo()
+	info := status.SampleInfo()
 	info.Viewer = "127.0.0.1"
-	want := NewView(sampleCluster(), info, now)
+	want := status.NewView(status.SampleCluster(), info, status.Now)
 	if d := cmp.Diff(want, got); d != "" {
 		t.Error(d)
 	}
@@ -159,7 +156,7 @@ func TestJSONAndPageShowSameView(t *testing.T) {
 }
 
 func TestPageShowsClientAddress(t *testing.T) {
-	h := NewHandler(Config{Source: sampleSource, Now: fixedNow, Allow: func(netip.Addr) bool { return true }})
+	h := page.NewHandler(page.Config{Source: status.SampleSource, Now: status.FixedNow, Allow: func(netip.Addr) bool { return true }})
 	r := httptest.NewRequest("GET", "/backhand/view.json", nil)
 	r.RemoteAddr = "10.58.4.9:1234"
 	r.Header.Set("X-Forwarded-For", "192.0.2.7, 192.0.2.8")
@@ -167,18 +164,5 @@ func TestPageShowsClientAddress(t *testing.T) {
 	h.ServeHTTP(w, r)
 	if !strings.Contains(w.Body.String(), `"viewer": "10.58.4.9 for 192.0.2.7, 192.0.2.8"`) {
 		t.Error(w.Body)
-	}
-}
-
-func TestRenderErrorReturns500(t *testing.T) {
-	h := NewHandler(Config{Source: sampleSource}).(*handler)
-	tmpl, err := h.pageTemplate()
-	if err != nil {
-		t.Fatal(err)
-	}
-	tmpl.Funcs(map[string]any{"span": func(float64) (string, error) { return "", http.ErrBodyNotAllowed }})
-	w := serveRequest(h, "GET", "/backhand/")
-	if w.Code != 500 || strings.Contains(w.Body.String(), "<h1") {
-		t.Errorf("got status %d, want 500 without a partial page:\n%s", w.Code, w.Body)
 	}
 }

@@ -82,12 +82,10 @@ func (cs *clusterStatus) asClause(c Cause) string {
 	if word == c.Farm || word == human.Printable(cs.info.Name) || slices.Contains(c.Members, word) {
 		return c.Text
 	}
-	return mapFirstRune(unicode.ToLower, c.Text)
+	return MapFirstRune(unicode.ToLower, c.Text)
 }
 
-func capitalize(text string) string { return mapFirstRune(unicode.ToUpper, text) }
-
-func mapFirstRune(f func(rune) rune, text string) string {
+func MapFirstRune(f func(rune) rune, text string) string {
 	_, size := utf8.DecodeRuneInString(text)
 	return strings.Map(f, text[:size]) + text[size:]
 }
@@ -142,7 +140,7 @@ func (cs *clusterStatus) describeOutage(o *outage) {
 	var hosts []*memberStatus
 	for _, f := range o.farms {
 		for _, s := range f.problemSites() {
-			sites = append(sites, human.Printable(s.label()))
+			sites = append(sites, human.Printable(s.Label()))
 		}
 		if len(f.sites) == 0 {
 			sites = append(sites, human.Printable(f.name))

@@ -15,10 +15,10 @@ import (
 // The history covers 15 minutes in 10-second steps, and the last minute of each member.
 const (
 	sampleInterval    = time.Second
-	stepDuration      = rateWindow
-	maxHistorySteps   = 90
+	StepDuration      = rateWindow
+	MaxHistorySteps   = 90
 	minBaselineSteps  = 12 // steps needed before a baseline exists
-	timelineSeconds   = 60
+	TimelineSeconds   = 60
 	maxRecentFailures = 5
 	// outageEcho is how long a member's counters and beats may still have errors from its outage.
 	outageEcho = 3 * sampleInterval / 2
@@ -111,7 +111,7 @@ func (w *slidingWindow) mean() float64 {
 	for _, v := range w.samples {
 		sum += float64(v)
 	}
-	return finiteOrZero(sum / float64(min(w.count, len(w.samples))))
+	return FiniteOrZero(sum / float64(min(w.count, len(w.samples))))
 }
 
 // counterReading is a counter's value at the previous sample.
@@ -182,7 +182,7 @@ func (h *History) recordSample(s *node.Snapshot, info *Info, now time.Time) {
 	}
 	h.lastSampleAt = now
 	cs := newClusterStatus(s, info, h, now)
-	step := int(now.Sub(h.firstSampleAt) / stepDuration)
+	step := int(now.Sub(h.firstSampleAt) / StepDuration)
 	ahead := step - h.currentStep
 	h.currentStep = step
 	for i := range cs.members {
@@ -252,7 +252,7 @@ func (h *History) recordConditions(cs *clusterStatus) {
 	for i := range cs.members {
 		m := &cs.members[i]
 		p := m.history
-		p.timeline = appendBounded(p.timeline, m.timelineChar(p.busySlots.last(), cs.snapshot.Taken), timelineSeconds)
+		p.timeline = appendBounded(p.timeline, m.timelineChar(p.busySlots.last(), cs.snapshot.Taken), TimelineSeconds)
 		if p.errors.last()+p.localFailures.last() > 0 {
 			p.failures = slices.Insert(p.failures[:min(len(p.failures), maxRecentFailures-1)], 0, Failure{At: cs.now, Text: m.describeFailure()})
 		}
@@ -260,9 +260,9 @@ func (h *History) recordConditions(cs *clusterStatus) {
 			// Forget the errors from the outage, or the member would count as failing on return.
 			p.errors, p.localFailures = slidingWindow{}, slidingWindow{}
 		}
-		if m.condition.ignoringFull() != p.condition {
+		if m.condition.IgnoringFull() != p.condition {
 			p.leaveIncident(cs.now)
-			p.condition, p.conditionSince = m.condition.ignoringFull(), m.conditionSince
+			p.condition, p.conditionSince = m.condition.IgnoringFull(), m.conditionSince
 			changed = append(changed, m)
 		} else if p.condition != Well && p.incident != nil {
 			p.incident.updateEvent(m, cs.snapshotClock)
@@ -308,10 +308,10 @@ func addPoint(points []historyPoint, ahead int, p historyPoint) []historyPoint {
 		*last = p
 		return points
 	}
-	for range min(ahead-1, maxHistorySteps) {
-		points = appendBounded(points, historyPoint{worstLevel: int8(finding.LevelUnknown)}, maxHistorySteps)
+	for range min(ahead-1, MaxHistorySteps) {
+		points = appendBounded(points, historyPoint{worstLevel: int8(finding.LevelUnknown)}, MaxHistorySteps)
 	}
-	return appendBounded(points, p, maxHistorySteps)
+	return appendBounded(points, p, MaxHistorySteps)
 }
 
 // appendBounded appends v, dropping the oldest element if the list is at its limit.

@@ -15,13 +15,13 @@ type flowCount struct {
 
 // memberFlow holds the requests that a member has got in the last 15 minutes.
 type memberFlow struct {
-	row      rowKey
+	row      RowKey
 	fromHere slidingWindow // per sample
 	steps    []flowCount   // oldest first; the last is the current step
 }
 
-// rowKey identifies a member by the fields of its [Row].
-type rowKey struct{ farm, name, id string }
+// RowKey identifies a member by the fields of its [Row].
+type RowKey struct{ farm, Name, ID string }
 
 // record adds a sample that is ahead steps after the previous one.
 func (f *memberFlow) record(m *node.Member, n flowCount, ahead int) {
@@ -29,21 +29,21 @@ func (f *memberFlow) record(m *node.Member, n flowCount, ahead int) {
 		ahead = 1
 	}
 	if ahead > 0 {
-		f.row = rowKey{human.Printable(m.Farm), human.Printable(m.Name), memberID(m)}
+		f.row = RowKey{human.Printable(m.Farm), human.Printable(m.Name), memberID(m)}
 	}
-	for range min(ahead, maxHistorySteps) {
-		f.steps = appendBounded(f.steps, flowCount{}, maxHistorySteps)
+	for range min(ahead, MaxHistorySteps) {
+		f.steps = appendBounded(f.steps, flowCount{}, MaxHistorySteps)
 	}
 	last := &f.steps[len(f.steps)-1]
 	*last = flowCount{last.fromAll + n.fromAll, last.fromHere + n.fromHere}
 	f.fromHere.add(float64(n.fromHere))
 }
 
-// countRequests returns the requests that each of the rows has got, from all fronts or only from
+// CountRequests returns the requests that each of the rows has got, from all fronts or only from
 // this agent, and the time that they cover. That is rateWindow or, on a quiet site, the time of the
 // last minShareRequests, up to limit. h may be nil.
-func (h *History) countRequests(rows []*Row, onlyFromHere bool, limit time.Duration) (counts map[*Row]float64, over time.Duration) {
-	flows := map[rowKey]*memberFlow{}
+func (h *History) CountRequests(rows []*Row, onlyFromHere bool, limit time.Duration) (counts map[*Row]float64, over time.Duration) {
+	flows := map[RowKey]*memberFlow{}
 	if h != nil {
 		h.mu.Lock()
 		defer h.mu.Unlock()
@@ -55,7 +55,7 @@ func (h *History) countRequests(rows []*Row, onlyFromHere bool, limit time.Durat
 	byRow, steps := map[*Row][]flowCount{}, 0
 	for _, r := range rows {
 		counts[r] = r.Rate * rateWindow.Seconds()
-		if f := flows[rowKey{r.Farm, r.Name, r.ID}]; f != nil {
+		if f := flows[RowKey{r.Farm, r.Name, r.ID}]; f != nil {
 			byRow[r], steps = f.steps, max(steps, len(f.steps))
 			if onlyFromHere {
 				counts[r] = f.fromHere.mean() * rateWindow.Seconds()
@@ -63,7 +63,7 @@ func (h *History) countRequests(rows []*Row, onlyFromHere bool, limit time.Durat
 		}
 		sum += counts[r]
 	}
-	steps = min(steps, int(limit/stepDuration))
+	steps = min(steps, int(limit/StepDuration))
 	if sum >= minShareRequests || steps < 2 {
 		return counts, rateWindow
 	}
@@ -81,7 +81,10 @@ func (h *History) countRequests(rows []*Row, onlyFromHere bool, limit time.Durat
 			counts[r] += float64(n)
 			sum += float64(n)
 		}
-		over += stepDuration
+		over += StepDuration
 	}
 	return counts, over
 }
+
+// minShareRequests is the number of requests below which recent shares are mostly chance.
+const minShareRequests = 30

@@ -139,12 +139,9 @@ func (p *routeHistory) fillRouteView(r *RouteView) {
 	}
 }
 
-// minShareRequests is the number of requests below which recent shares are mostly chance.
-const minShareRequests = 30
-
-// routeShares returns each member's share of a route's requests, and their number. These are the
+// RouteShares returns each member's share of a route's requests, and their number. These are the
 // recent requests or, on a quiet route, all since its chain last changed. h may be nil.
-func (h *History) routeShares(route string) (shares map[string]float64, requests uint64, isRecent bool) {
+func (h *History) RouteShares(route string) (shares map[string]float64, requests uint64, isRecent bool) {
 	if h == nil {
 		return nil, 0, false
 	}
@@ -162,7 +159,7 @@ func (h *History) routeShares(route string) (shares map[string]float64, requests
 		sum += n
 	}
 	for name := range shares {
-		shares[name] = finiteOrZero(shares[name] / sum)
+		shares[name] = FiniteOrZero(shares[name] / sum)
 	}
 	return shares, uint64(math.Round(sum)), isRecent
 }

@@ -2,8 +2,7 @@ package status
 
 import (
 	"fmt"
-	"slices"
-	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -12,53 +11,16 @@ import (
 	"backhand/gossip/node"
 )
 
-func TestEventsAndTimelines(t *testing.T) {
-	s := newSimCluster(9).advance(2)
-	s.silent["www1"] = true
-	s.advance(9)
-	for range 3 { // a flapping member is one event
-		s.setDown("www2", "refused")
-		s.advance(1).setDown("www2", "")
-		s.advance(1)
-	}
-	n := s.node("www3")
-	n.State, n.By, n.Why = node.Draining, "root@lb", "new disks"
-	s.advance(2)
-	n.State, n.By, n.Why = node.Up, "deploy@lb", ""
-	s.advance(1)
-	for _, n := range s.nodes[4:] { // many simultaneous failures are one event too
-		s.setDown(n.Name, "no database")
-	}
-	v := s.advance(2).view()
-	var got []string
-	for _, e := range slices.Backward(v.Events) {
-		got = append(got, strings.TrimPrefix(e.Line(s.now), "2026-11-21 21:"))
-	}
-	for _, r := range v.Rows[1:4] {
-		got = append(got, r.Beats)
-	}
-	if d := cmp.Diff([]string{
-		"33:47  web/www1 silent (20 s so far): no beats received",
-		"33:57  web/www2 down (for 5 s): origin down: refused",
-		"34:03  web/www3 draining (for 2 s): new disks, by root@lb",
-		"34:05  web/www3 undrained, by deploy@lb",
-		"34:06  web down (1 s so far): www4, www5, www6 and 3 more: origin down: no database",
-		"222-------------------", "22222222222!2!2!222222", "22222222222222222~~222",
-	}, got); d != "" {
-		t.Error(d)
-	}
-}
-
 func TestTheHistoryIsBounded(t *testing.T) {
-	s := newSimCluster(2).advance(1)
-	s.silent["www1"] = true
+	s := NewSimCluster(2).Advance(1)
+	s.Silent["www1"] = true
 	for i := range 1000 {
-		s.nodes = s.nodes[:3]
-		s.setDown(s.addNode("passer-by", fmt.Sprint("farm", i)).Name, "no")
-		s.advance(1)
+		s.Nodes = s.Nodes[:3]
+		s.SetDown(s.AddNode("passer-by", fmt.Sprint("farm", i)).Name, "no")
+		s.Advance(1)
 	}
-	h, v := s.info.History, s.view()
-	if len(h.members) != 4 || len(h.farmPoints) != 2 || len(v.Events) != maxEvents || len(v.History) != maxHistorySteps || len(v.Rows[0].Beats) != timelineSeconds {
+	h, v := s.Info.History, s.View()
+	if len(h.members) != 4 || len(h.farmPoints) != 2 || len(v.Events) != maxEvents || len(v.History) != MaxHistorySteps || len(v.Rows[0].Beats) != TimelineSeconds {
 		t.Errorf("%d members, %d farms, %d events, %d steps", len(h.members), len(h.farmPoints), len(v.Events), len(v.History))
 	}
 	if oldest := v.Events[maxEvents-1]; oldest.Member != "www1" || !v.Events[0].Until.IsZero() || v.Events[1].Until.IsZero() {
@@ -68,7 +30,7 @@ func TestTheHistoryIsBounded(t *testing.T) {
 
 func TestClientTraffic(t *testing.T) {
 	m := sampleMetrics()
-	m.Traffic(now)
+	m.Traffic(Now)
 	for _, o := range []Observation{
 		{Route: "/", Farm: "web", Status: 200, Wait: 10 * time.Millisecond},
 		{Route: "/a", Farm: "web", Status: 404, Wait: 10 * time.Millisecond},
@@ -85,43 +47,89 @@ func TestClientTraffic(t *testing.T) {
 	want := node.Traffic{Farm: "web", Requests: 6, Errors: 3, Blamed: "www3", Reason: "500"}
 	want.Waits[node.WaitBucket(10*time.Millisecond)], want.Waits[node.WaitBucket(8*time.Second)] = 4, 1
 	for want.Over = time.Second; want.Over <= rateWindow; want.Over += time.Second {
-		if d := cmp.Diff([]node.Traffic{want}, m.Traffic(now.Add(want.Over))); d != "" {
+		if d := cmp.Diff([]node.Traffic{want}, m.Traffic(Now.Add(want.Over))); d != "" {
 			t.Fatal(d)
 		}
 	}
-	if got := m.Traffic(now.Add(want.Over)); got != nil {
+	if got := m.Traffic(Now.Add(want.Over)); got != nil {
 		t.Errorf("after %v: got %+v, want no traffic", want.Over, got)
 	}
 }
 
 func TestRouteShowsRecentDestinations(t *testing.T) {
-	s := newSimCluster(8)
-	r := &s.info.Routes[0]
+	s := NewSimCluster(8)
+	r := &s.Info.Routes[0]
 	r.Chain, r.Dropped = []string{"byAge", "byRandom", "byLogWindow"}, make([]uint64, 3)
 	for _, to := range [][]string{{"www8"}, {"www1", "www2", "www2", "www2"}} {
 		for range 12 {
 			for _, name := range to {
-				s.metrics.Observe(Observation{Route: "/", Farm: "web", Member: name})
+				s.Metrics.Observe(Observation{Route: "/", Farm: "web", Member: name})
 				r.Requests, r.Dropped[0], r.Dropped[2] = r.Requests+1, r.Dropped[0]+1, r.Dropped[2]+5
 			}
-			s.advance(1)
+			s.Advance(1)
 		}
 		clear(r.Dropped) // a reload resets these counters too
 	}
-	if got := s.view().Routes[0]; fmt.Sprint(got.Rate, got.Left, got.To) != "4 [7 7 2] [{www2 0.75} {www1 0.25}]" {
+	if got := s.View().Routes[0]; fmt.Sprint(got.Rate, got.Left, got.To) != "4 [7 7 2] [{www2 0.75} {www1 0.25}]" {
 		t.Error(got.Rate, got.Left, got.To)
 	}
 }
 
 func TestErrorsOfAnOutageDoNotOutlastIt(t *testing.T) {
-	s := newSimCluster(3).advance(2)
-	s.setDown("www1", "refused")
-	s.advance(3).setDown("www1", "")
-	service := &s.node("www1").Services[0]
+	s := NewSimCluster(3).Advance(2)
+	s.SetDown("www1", "refused")
+	s.Advance(3).SetDown("www1", "")
+	service := &s.Node("www1").Services[0]
 	service.Errors = 1000 // reported in the member's first beat after the outage
-	s.advance(1)
+	s.Advance(1)
 	service.Errors = 0
-	if v := s.advance(3).view(); len(v.Events) != 1 {
+	if v := s.Advance(3).View(); len(v.Events) != 1 {
 		t.Errorf("got the events %+v, want only the outage", v.Events)
+	}
+}
+
+func CPUTime(b *testing.B) time.Duration {
+	var u syscall.Rusage
+	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
+		b.Fatal(err)
+	}
+	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
+}
+
+// BenchmarkClients measures the per-request cost of counting client traffic for beats.
+func BenchmarkClients(b *testing.B) {
+	c, o, began := new(clientCounters), sampleObservation(), CPUTime(b)
+	for b.Loop() {
+		c.observe(&o)
+	}
+	b.ReportMetric(float64(CPUTime(b)-began)/float64(b.N), "cpu-ns/op")
+}
+
+func TestStepCountsArePerRun(t *testing.T) {
+	// In each run, byLogWindow leaves two candidates.
+	for _, c := range []struct {
+		name                    string
+		requests, runs, offered uint64
+		isFarmOff               bool
+		want                    string
+	}{
+		{name: "one run per request", requests: 4, runs: 4, offered: 24, want: "[6 2]"},
+		{name: "most requests are denied", requests: 40, runs: 4, offered: 24, want: "[6 2]"},
+		{name: "one request is retried", requests: 3, runs: 4, offered: 23, want: "[6 2]"},
+		{name: "the farm has just lost members", requests: 4, runs: 4, offered: 40, want: "[6 2]"},
+		{name: "the farm has just been turned off", requests: 4, runs: 4, offered: 24, isFarmOff: true, want: "[0 0]"},
+	} {
+		s := NewSimCluster(6)
+		r := &s.Info.Routes[0]
+		r.Chain, r.Dropped = []string{"byRandom", "byLogWindow"}, make([]uint64, 2)
+		for range 12 {
+			r.Requests, r.Runs, r.Offered = r.Requests+c.requests, r.Runs+c.runs, r.Offered+c.offered
+			r.Dropped[1] += c.offered - 2*c.runs
+			s.Advance(1)
+		}
+		s.Snapshot.Farm("web").Standing.Off = c.isFarmOff
+		if got := fmt.Sprint(s.View().Routes[0].Left); got != c.want {
+			t.Errorf("%s: the steps leave %s, want %s", c.name, got, c.want)
+		}
 	}
 }

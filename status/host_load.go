@@ -16,7 +16,7 @@ const (
 	otherWorkEventDelay = 10 * time.Second
 	// Other work that returns within this time continues its event, so that a frequent cron job does
 	// not flood the events.
-	otherWorkPause = maxHistorySteps * stepDuration
+	otherWorkPause = MaxHistorySteps * StepDuration
 
 	otherWorkText = "busy with other work"
 )
@@ -31,7 +31,7 @@ const (
 type hostHistory struct {
 	lastSampleAt time.Time
 	cpu          slidingWindow // the share of the CPUs in use
-	points       []loadPoint   // oldest first; the last is the current step
+	points       []LoadPoint   // oldest first; the last is the current step
 
 	hasOtherWork bool
 	otherWorkAt  time.Time // when other work last began or ended
@@ -39,8 +39,8 @@ type hostHistory struct {
 	isEventOpen  bool
 }
 
-// loadPoint holds a host's highest load average and CPU use in one step.
-type loadPoint struct{ load, cpu float32 }
+// LoadPoint holds a host's highest load average and CPU use in one step.
+type LoadPoint struct{ Load, CPU float32 }
 
 // recordHosts samples the load of each node, and adds the events for joins and other work. The
 // sample is ahead steps after the previous one.
@@ -90,21 +90,21 @@ func (e memberEntry) hasHostMetrics() bool {
 
 // recordLoad adds a sample that is ahead steps after the previous one.
 func (p *hostHistory) recordLoad(s *memberStatus, ahead int) {
-	var point loadPoint
+	var point LoadPoint
 	if s.hasHostMetrics() {
-		p.cpu.add(1 - finiteOrZero(s.member.Node.Stats.CPUIdle))
-		point = loadPoint{float32(finiteOrZero(s.member.Node.Stats.Load1)), float32(p.cpu.mean())}
+		p.cpu.add(1 - FiniteOrZero(s.member.Node.Stats.CPUIdle))
+		point = LoadPoint{float32(FiniteOrZero(s.member.Node.Stats.Load1)), float32(p.cpu.mean())}
 	} else {
 		p.cpu = slidingWindow{}
 	}
 	if len(p.points) == 0 {
 		ahead = 1
 	}
-	for range min(ahead, maxHistorySteps) {
-		p.points = appendBounded(p.points, loadPoint{}, maxHistorySteps)
+	for range min(ahead, MaxHistorySteps) {
+		p.points = appendBounded(p.points, LoadPoint{}, MaxHistorySteps)
 	}
 	last := &p.points[len(p.points)-1]
-	*last = loadPoint{max(last.load, point.load), max(last.cpu, point.cpu)}
+	*last = LoadPoint{max(last.Load, point.Load), max(last.CPU, point.CPU)}
 }
 
 // recordOtherWork keeps the event for the other work on the named host.
@@ -118,16 +118,16 @@ func (p *hostHistory) recordOtherWork(events *eventLog, name string, work node.O
 	case !isLasting:
 		events.setEnd(p.event, now)
 	case p.event != nil && now.Sub(p.event.Until) < otherWorkPause:
-		p.event.Why = "repeatedly " + describeOtherWork(work)
+		p.event.Why = "repeatedly " + DescribeOtherWork(work)
 		events.setEnd(p.event, time.Time{})
 	default:
-		p.event = events.begin(Event{At: p.otherWorkAt, Member: name, State: eventStateLoaded, Why: describeOtherWork(work)}, now)
+		p.event = events.begin(Event{At: p.otherWorkAt, Member: name, State: eventStateLoaded, Why: DescribeOtherWork(work)}, now)
 	}
 	p.isEventOpen = isLasting
 }
 
-// describeOtherWork returns text such as "busy with other work: backup.service takes its CPUs".
-func describeOtherWork(w node.OtherWork) string {
+// DescribeOtherWork returns text such as "busy with other work: backup.service takes its CPUs".
+func DescribeOtherWork(w node.OtherWork) string {
 	if cause := w.String(); cause != "" {
 		return otherWorkText + ": " + human.Printable(cause)
 	}
@@ -148,7 +148,7 @@ func (cs *clusterStatus) hasJoined(m *memberStatus) bool {
 // recordJoins adds an event for each of the nodes, or one for all if there are many.
 func (h *History) recordJoins(joined []*memberStatus, now time.Time) {
 	if len(joined) >= minGroupEventMembers {
-		h.events.add(Event{At: now, Until: now, State: eventStateJoined, Why: trackedCause{}.withMembers(joined).subjectText()})
+		h.events.add(Event{At: now, Until: now, State: eventStateJoined, Why: trackedCause{}.withMembers(joined).SubjectText()})
 		return
 	}
 	for _, m := range joined {
@@ -167,24 +167,12 @@ func (cs *clusterStatus) fillHost(h *Host, id node.ID) {
 	h.OtherWorkKind, h.OtherWorkUnit = w.Kind, human.Printable(w.Unit)
 }
 
-// otherWorkReason describes the host's other work.
-func (h *Host) otherWorkReason() string { return describeOtherWork(h.otherWork()) }
-
-func (h *Host) otherWork() node.OtherWork {
-	return node.OtherWork{Share: h.OtherWorkShare, Kind: h.OtherWorkKind, Unit: h.OtherWorkUnit}
-}
-
-// cpuUsed returns the share of the CPUs in use. Without a mean, as from an older agent, it is the
+// CPUShare returns the share of the CPUs in use. Without a mean, as from an older agent, it is the
 // value of the last beat.
-func (h *Host) cpuUsed() float64 { return *cmp.Or(h.CPUUsed, new(1-h.CPUIdle)) }
+func (h *Host) CPUShare() float64 { return *cmp.Or(h.CPUUsed, new(1-h.CPUIdle)) }
 
-// memoryUsed returns the share of the memory in use, or 0 if that is unknown.
-func (h *Host) memoryUsed() float64 {
-	return finiteOrZero((&node.Stats{MemTotal: h.MemTotal, MemAvailable: h.MemAvailable}).MemUsed())
-}
-
-// loadPoints returns the last 15 minutes of the node with the given Row.ID. h may be nil.
-func (h *History) loadPoints(id string) []loadPoint {
+// LoadPoints returns the last 15 minutes of the node with the given Row.ID. h may be nil.
+func (h *History) LoadPoints(id string) []LoadPoint {
 	if h == nil {
 		return nil
 	}
@@ -198,9 +186,9 @@ func (h *History) loadPoints(id string) []loadPoint {
 	return nil
 }
 
-// otherWorkChanges returns when other work last began or ended on each node, by its Row.ID. h may be
+// OtherWorkChanges returns when other work last began or ended on each node, by its Row.ID. h may be
 // nil.
-func (h *History) otherWorkChanges() map[string]time.Time {
+func (h *History) OtherWorkChanges() map[string]time.Time {
 	if h == nil {
 		return nil
 	}

@@ -72,43 +72,6 @@ func keyIDs(keys []node.KeyMark) []int {
 	return out
 }
 
-// keyCell returns text such as "2" or "unencrypted; lacks 1, 2".
-func (r Row) keyCell() string {
-	if r.Seal == nil {
-		return tabular.Missing
-	}
-	text := "unencrypted"
-	if r.Seal.Key > 0 {
-		text = strconv.Itoa(r.Seal.Key)
-	}
-	if note := r.Seal.describeDifferences(); note != "" {
-		text += "; " + note
-	}
-	return text
-}
-
-// describeDifferences says how the node's keys differ from the local ones, or returns "".
-func (s *Seal) describeDifferences() string {
-	var words []string
-	for _, w := range []struct {
-		label string
-		keys  []int
-	}{{"lacks", s.Lacks}, {"also has", s.Extra}, {"has a different", s.Differs}} {
-		if len(w.keys) > 0 {
-			words = append(words, w.label+" "+formatKeyIDs(w.keys))
-		}
-	}
-	return strings.Join(words, ", ")
-}
-
-func formatKeyIDs(keys []int) string {
-	words := make([]string, len(keys))
-	for i, k := range keys {
-		words[i] = strconv.Itoa(k)
-	}
-	return strings.Join(words, ", ")
-}
-
 // KeyView shows the progress of a key rollout or rotation. It counts live nodes, including this one
 // but excluding untrusted ones (see node.Node.Untrusted), which cannot have keys.
 type KeyView struct {
@@ -120,17 +83,6 @@ type KeyView struct {
 	Other    int      `json:"other_key_nodes"`   // nodes not using the newest key in use
 	Lacking  int      `json:"lacking_key_nodes"` // nodes missing a local key (lower bound)
 	Summary  []string `json:"summary"`           // blockers or next steps, as sentences
-}
-
-// modeSummary briefly describes how this agent uses its keys.
-func (k *KeyView) modeSummary() string {
-	switch {
-	case k.Mode == "":
-		return "none"
-	case k.Sealing == 0:
-		return fmt.Sprintf("%s, has keys %s, sends unencrypted beats", k.Mode, orMissing(formatKeyIDs(k.Holds)))
-	}
-	return fmt.Sprintf("%s, has keys %s, encrypts with key %d", k.Mode, formatKeyIDs(k.Holds), k.Sealing)
 }
 
 // nodesByKey groups nodes by key ID.

@@ -15,17 +15,17 @@ import (
 // clusterWithForged returns a small cluster plus the given nodes, which stand for nodes that an
 // attacker has announced. These nodes sort before all real nodes except the local one.
 func clusterWithForged(forged ...*node.Node) *node.Snapshot {
-	red := healthyNode(3, "www2", "web")
+	red := HealthyNode(3, "www2", "web")
 	red.Services[0].Ready = false
-	nodes := append(forged, healthyNode(1, "balancer"), healthyNode(2, "www1", "web"), red, healthyNode(4, "www3", "web"))
-	s := snapshot(node.NewLiveSet(), nodes, physical("reports", "app01", "http://10.58.4.21:8080/"))
-	sendRequests(s, "web", "www2", 1, 0)
+	nodes := append(forged, HealthyNode(1, "balancer"), HealthyNode(2, "www1", "web"), red, HealthyNode(4, "www3", "web"))
+	s := Snapshot(node.NewLiveSet(), nodes, Physical("reports", "app01", "http://10.58.4.21:8080/"))
+	SendRequests(s, "web", "www2", 1, 0)
 	return s
 }
 
 func TestForgedNodesDoNotDisplaceRows(t *testing.T) {
 	s := clusterWithForged(leavingNodes(6000, "forged")...)
-	v := NewView(s, sampleInfo(), now)
+	v := NewView(s, SampleInfo(), Now)
 	if v.Omitted != 6005-MaxRows || v.Nodes != 6004 || v.Physicals != 1 {
 		t.Errorf("%d omitted, %d nodes, %d physicals", v.Omitted, v.Nodes, v.Physicals)
 	}
@@ -48,7 +48,7 @@ func TestForgedNodesDoNotDisplaceRows(t *testing.T) {
 }
 
 func TestForgedNodesInRoutedFarmDoNotDisplaceUsedMembers(t *testing.T) {
-	v := NewView(clusterWithForged(leavingNodes(6000, "web")...), sampleInfo(), now)
+	v := NewView(clusterWithForged(leavingNodes(6000, "web")...), SampleInfo(), Now)
 	for _, name := range []string{"balancer", "www2", "app01"} {
 		if !slices.ContainsFunc(v.Rows, func(r Row) bool { return r.Name == name }) {
 			t.Errorf("%s is not shown", name)
@@ -58,12 +58,12 @@ func TestForgedNodesInRoutedFarmDoNotDisplaceUsedMembers(t *testing.T) {
 
 func TestForgedNodesDoNotDisplaceMetrics(t *testing.T) {
 	s := clusterWithForged(leavingNodes(2000, "forged")...)
-	text := scrape(t, newMetrics(func() (*node.Snapshot, Info) { return s, sampleInfo() }, fixedNow))
+	text := Scrape(t, newMetrics(func() (*node.Snapshot, Info) { return s, SampleInfo() }, FixedNow))
 	for _, series := range []string{
-		`backhand_beat_lateness_seconds{id="` + id(1).String() + `",node="balancer"} 0.002`,
-		`backhand_peer_age_seconds{id="` + id(3).String() + `",node="www2"} 0.5`,
-		`backhand_member_up{farm="web",id="` + id(3).String() + `",member="www2"} 0`,
-		`backhand_member_up{farm="web",id="` + id(4).String() + `",member="www3"} 1`,
+		`backhand_beat_lateness_seconds{id="` + TestID(1).String() + `",node="balancer"} 0.002`,
+		`backhand_peer_age_seconds{id="` + TestID(3).String() + `",node="www2"} 0.5`,
+		`backhand_member_up{farm="web",id="` + TestID(3).String() + `",member="www2"} 0`,
+		`backhand_member_up{farm="web",id="` + TestID(4).String() + `",member="www3"} 1`,
 		`backhand_member_up{farm="reports",id="",member="app01"} 1`,
 		`backhand_nodes{state="leaving"} 2000`,
 		fmt.Sprintf("backhand_series_omitted %d", 2*(2004-maxMemberSeries)),
@@ -82,14 +82,14 @@ func TestForgedNodesDoNotDisplaceMetrics(t *testing.T) {
 
 func TestKeepPriorities(t *testing.T) {
 	live := node.NewLiveSet()
-	s := snapshot(live, []*node.Node{
-		healthyNode(1, "self", "web", "other"), healthyNode(2, "idle"), healthyNode(3, "used", "other", "web"), healthyNode(4, "www", "other", "web"),
-	}, physical("other", "app01", "http://h/"))
-	sendRequests(s, "other", "used", 1, 0)
+	s := Snapshot(live, []*node.Node{
+		HealthyNode(1, "self", "web", "other"), HealthyNode(2, "idle"), HealthyNode(3, "used", "other", "web"), HealthyNode(4, "www", "other", "web"),
+	}, Physical("other", "app01", "http://h/"))
+	SendRequests(s, "other", "used", 1, 0)
 	want := []string{
 		"self/other 0", "self/web 0", "idle/ 4", "used/other 2", "used/web 3", "www/other 4", "www/web 3", "app01/other 1",
 	}
-	all := newMemberList(s, []Route{{Farm: "web"}, {Farm: "nobody"}}, now)
+	all := newMemberList(s, []Route{{Farm: "web"}, {Farm: "nobody"}}, Now)
 	if d := cmp.Diff(want, formatRanking(all)); d != "" {
 		t.Error(d)
 	}
@@ -127,9 +127,9 @@ func TestLimitByPriorityPreservesOrder(t *testing.T) {
 }
 
 func TestOmittedRowsAreCheap(t *testing.T) {
-	few, many := snapshot(node.NewLiveSet(), leavingNodes(MaxRows, "web")), snapshot(node.NewLiveSet(), leavingNodes(16384, "web"))
+	few, many := Snapshot(node.NewLiveSet(), leavingNodes(MaxRows, "web")), Snapshot(node.NewLiveSet(), leavingNodes(16384, "web"))
 	cost := func(s *node.Snapshot) float64 {
-		return testing.AllocsPerRun(2, func() { NewView(s, sampleInfo(), now) })
+		return testing.AllocsPerRun(2, func() { NewView(s, SampleInfo(), Now) })
 	}
 	if more := cost(many) - cost(few); more > 1000 {
 		t.Errorf("%d rows that are not shown cost %v allocations", 16384-MaxRows, more)

@@ -27,8 +27,8 @@ const (
 	Unknown     State = "unknown"     // announces a state that this version does not know
 )
 
-// label returns the state's name in text for people, who read "silent" wherever beats are missing.
-func (s State) label() string {
+// Label returns the state's name in text for people, who read "silent" wherever beats are missing.
+func (s State) Label() string {
 	if s == Stale {
 		return "silent"
 	}
@@ -146,13 +146,13 @@ func (f memberFaults) describeAll(m *node.Member, now time.Time) string {
 	return strings.Join(reason, "; ")
 }
 
-const originDownText = "origin down"
+const OriginDownText = "origin down"
 
 // describeOne describes f, which must be a single fault.
 func (f memberFaults) describeOne(m *node.Member, now time.Time) string {
 	switch f {
 	case faultSilent:
-		return "silent for " + formatSeconds(m.Age(now).Seconds())
+		return "silent for " + FormatSeconds(m.Age(now).Seconds())
 	case faultDraining:
 		if m.Physical != nil {
 			return withReason("accepts no new requests", &m.Physical.Standing, now)
@@ -160,7 +160,7 @@ func (f memberFaults) describeOne(m *node.Member, now time.Time) string {
 		if m.Node.State != node.Draining {
 			return human.Printable(m.Service.Why)
 		}
-		return strings.TrimSpace("accepts no new requests " + parenthesize(drainReason(m.Node)))
+		return strings.TrimSpace("accepts no new requests " + Parenthesize(drainReason(m.Node)))
 	case faultLeaving:
 		return "shutting down"
 	case faultLeft:
@@ -169,16 +169,16 @@ func (f memberFaults) describeOne(m *node.Member, now time.Time) string {
 		return f.describePhysical(m.Physical, now)
 	case faultOriginDown:
 		if m.Service.Why != "" {
-			return originDownText + ": " + human.Printable(m.Service.Why)
+			return OriginDownText + ": " + human.Printable(m.Service.Why)
 		}
-		return originDownText
+		return OriginDownText
 	case faultUnreachable:
 		if m.Live.Declines() {
 			return "did not accept the last request from this node"
 		}
 		return "last connection attempt failed"
 	case faultSilentButRetained:
-		return "silent for " + formatSeconds(max(0, now.Sub(m.Node.Heard)).Seconds()) +
+		return "silent for " + FormatSeconds(max(0, now.Sub(m.Node.Heard)).Seconds()) +
 			", but kept because this node may not be receiving beats"
 	}
 	return "reports a state unknown to this version"
@@ -198,7 +198,7 @@ func (f memberFaults) describePhysical(p *node.Physical, now time.Time) string {
 	case f == faultStatsOverdue && p.Updated.IsZero():
 		return "no statistics received"
 	case f == faultStatsOverdue:
-		return "no statistics for " + formatSeconds(max(0, now.Sub(p.Updated)).Seconds())
+		return "no statistics for " + FormatSeconds(max(0, now.Sub(p.Updated)).Seconds())
 	case f == faultMarkedDown && (p.Standing.Off || p.Standing.Drain):
 		return "unhealthy" // the reason is shown with off or drain
 	case f == faultMarkedDown:
@@ -222,7 +222,7 @@ func standingReason(s *node.Standing, now time.Time) string {
 		known = append(known, human.Printable(s.Why))
 	}
 	if !s.Since.IsZero() {
-		known = append(known, "for "+formatSeconds(max(0, now.Sub(s.Since)).Seconds()))
+		known = append(known, "for "+FormatSeconds(max(0, now.Sub(s.Since)).Seconds()))
 	}
 	return strings.Join(known, ", ")
 }

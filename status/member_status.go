@@ -2,7 +2,6 @@ package status
 
 import (
 	"cmp"
-	"slices"
 	"time"
 
 	"backhand/gossip/node"
@@ -20,10 +19,6 @@ const (
 	Failing Condition = "failing" // up, but failing by its node.Health, or above failingThreshold
 	Lost    Condition = "lost"    // unexpectedly unavailable
 )
-
-func allConditions() []Condition { return []Condition{Well, Aside, Full, Failing, Lost} }
-
-func (c Condition) severity() int { return slices.Index(allConditions(), c) }
 
 const (
 	fullThreshold    = 0.92
@@ -60,9 +55,9 @@ func (e memberEntry) state() State {
 // capacity returns the member's unweighted number of concurrent request slots, or 0 if unknown.
 func (e memberEntry) capacity() float64 {
 	if p := e.member.Physical; p != nil {
-		return finiteOrZero(p.Capacity)
+		return FiniteOrZero(p.Capacity)
 	}
-	return finiteOrZero(e.member.Service.Slots)
+	return FiniteOrZero(e.member.Service.Slots)
 }
 
 // memberLoad is a member's current load. Rates are per second.
@@ -82,10 +77,10 @@ func (e memberEntry) announcedLoad() memberLoad {
 	if !e.member.Answers() || e.hasOutdatedLoad() {
 		return memberLoad{}
 	}
-	w := memberLoad{requestRate: finiteOrZero(s.Arrivals), errorRate: finiteOrZero(s.Errors), busySlots: finiteOrZero(s.Average)}
+	w := memberLoad{requestRate: FiniteOrZero(s.Arrivals), errorRate: FiniteOrZero(s.Errors), busySlots: FiniteOrZero(s.Average)}
 	if s.Mu > 0 && s.Completions > 0 {
 		// Requests that are queued or wait for a slow client do not occupy a slot.
-		w.busySlots = min(w.busySlots, finiteOrZero(s.Arrivals/s.Mu))
+		w.busySlots = min(w.busySlots, FiniteOrZero(s.Arrivals/s.Mu))
 	}
 	return w
 }
@@ -139,8 +134,8 @@ func (m *memberStatus) computeCondition(now time.Time) {
 	m.conditionSince = m.conditionStart(now)
 }
 
-// ignoringFull maps Full to Well. Full is too transient to create events for.
-func (c Condition) ignoringFull() Condition {
+// IgnoringFull maps Full to Well. Full is too transient to create events for.
+func (c Condition) IgnoringFull() Condition {
 	if c == Full {
 		return Well
 	}
@@ -151,7 +146,7 @@ func (c Condition) ignoringFull() Condition {
 func (m *memberStatus) conditionStart(now time.Time) time.Time {
 	p := m.member.Physical
 	switch {
-	case m.history != nil && m.history.condition == m.condition.ignoringFull():
+	case m.history != nil && m.history.condition == m.condition.IgnoringFull():
 		return m.history.conditionSince
 	case m.faults&(faultSilent|faultLeft) != 0:
 		return m.member.Node.Heard

@@ -79,8 +79,8 @@ func (u *alertingMetrics) collect(e *metricEmitter, cs *clusterStatus) {
 	u.collectCertificates(e, cs.info.Certificates)
 	for _, a := range newDNSAddresses(cs.info.DNSAddresses) {
 		if (a.Host != "" && a.State == "") || a.Silent {
-			e.gauge(u.dnsPublished, boolToFloat(a.Published), a.Name, a.Host, a.Address)
-			e.gauge(u.dnsSilent, boolToFloat(a.Silent), a.Name, a.Host, a.Address)
+			e.gauge(u.dnsPublished, BoolToFloat(a.Published), a.Name, a.Host, a.Address)
+			e.gauge(u.dnsSilent, BoolToFloat(a.Silent), a.Name, a.Host, a.Address)
 		}
 	}
 	for _, f := range cs.farms {
@@ -90,7 +90,7 @@ func (u *alertingMetrics) collect(e *metricEmitter, cs *clusterStatus) {
 	emitted := 0
 	for i := range cs.members {
 		m := &cs.members[i]
-		if m.condition.ignoringFull() == Well || emitted == maxMemberSeries {
+		if m.condition.IgnoringFull() == Well || emitted == maxMemberSeries {
 			continue
 		}
 		emitted++
@@ -115,7 +115,7 @@ func (u *alertingMetrics) collectCertificates(e *metricEmitter, all []Certificat
 		}
 	}
 	for names, failed := range failing {
-		e.gauge(u.certFailing, boolToFloat(failed), names)
+		e.gauge(u.certFailing, BoolToFloat(failed), names)
 	}
 	for names, c := range first {
 		e.gauge(u.certExpiry, float64(c.Until.Unix()), names)

@@ -10,8 +10,8 @@ import (
 
 func TestCertificatesWithTheSameNamesShareOneSeries(t *testing.T) {
 	names := []string{"a.test", "b.test"}
-	text := scrape(t, newMetrics(func() (*node.Snapshot, Info) {
-		s, info := sampleSource()
+	text := Scrape(t, newMetrics(func() (*node.Snapshot, Info) {
+		s, info := SampleSource()
 		info.Certificates = []Certificate{
 			{Names: names, Error: "not issued"},
 			{Names: names, From: time.Unix(10, 0), Until: time.Unix(900, 0)},
@@ -19,7 +19,7 @@ func TestCertificatesWithTheSameNamesShareOneSeries(t *testing.T) {
 			{Names: names, From: time.Unix(30, 0), Until: time.Unix(850, 0)},
 		}
 		return s, info
-	}, fixedNow))
+	}, FixedNow))
 	for _, want := range []string{
 		`start_timestamp_seconds{names="a.test,b.test"} 20`,
 		`end_timestamp_seconds{names="a.test,b.test"} 800`,

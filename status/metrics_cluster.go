@@ -250,13 +250,13 @@ func (c *clusterCollector) collectMembers(e *metricEmitter, members memberList, 
 }
 
 func (c *clusterCollector) collectMember(e *metricEmitter, r *Row) {
-	e.gauge(c.memberUp, boolToFloat(r.State == Up), r.Farm, r.Name, r.ID)
-	e.gauge(c.candidate, boolToFloat(r.Candidate), r.Farm, r.Name, r.ID)
+	e.gauge(c.memberUp, BoolToFloat(r.State == Up), r.Farm, r.Name, r.ID)
+	e.gauge(c.candidate, BoolToFloat(r.Candidate), r.Farm, r.Name, r.ID)
 	e.gauge(c.outstanding, float64(r.Outstanding), r.Farm, r.Name, r.ID)
 	e.gauge(c.latency, r.Latency, r.Farm, r.Name, r.ID)
 	e.gauge(c.active, float64(r.Active), r.Farm, r.Name, r.ID)
 	e.gauge(c.streams, float64(r.Streams), r.Farm, r.Name, r.ID)
-	e.gauge(c.demoted, boolToFloat(r.Demoted), r.Farm, r.Name, r.ID)
+	e.gauge(c.demoted, BoolToFloat(r.Demoted), r.Farm, r.Name, r.ID)
 	if r.Service != nil {
 		e.gauge(c.queued, float64(r.Queued), r.Farm, r.Name, r.ID)
 		e.gauge(c.capacity, r.Service.Slots, r.Farm, r.Name, r.ID)
@@ -288,9 +288,9 @@ func (c *clusterCollector) collectAgent(e *metricEmitter, info Info, now time.Ti
 	for _, r := range info.Beats.Rejected {
 		e.counter(c.beatsRejected, r.N, human.Printable(r.Name))
 	}
-	e.gauge(c.ready, boolToFloat(agentState(info.State) == Up))
+	e.gauge(c.ready, BoolToFloat(agentState(info.State) == Up))
 	e.gauge(c.warnings, float64(len(info.Warnings)))
-	e.gauge(c.unauthenticated, boolToFloat(info.Unauthenticated))
+	e.gauge(c.unauthenticated, BoolToFloat(info.Unauthenticated))
 	e.counter(c.logLinesLost, info.LogLost)
 	e.counter(c.spansLost, info.SpansLost)
 	e.gauge(c.held, float64(info.Held))
@@ -320,7 +320,7 @@ func (c *clusterCollector) collectHerding(e *metricEmitter, s *node.Snapshot, ro
 		if rv.K != nil {
 			e.gauge(c.requestsPerBeat, *rv.K, routeLabel(r.Name))
 		}
-		e.gauge(c.herdingRisk, boolToFloat(rv.Herds), routeLabel(r.Name))
+		e.gauge(c.herdingRisk, BoolToFloat(rv.Herds), routeLabel(r.Name))
 	}
 }
 
@@ -375,7 +375,7 @@ func (e *metricEmitter) emit(d *prometheus.Desc, kind prometheus.ValueType, v fl
 	e.ch <- m
 }
 
-func boolToFloat(b bool) float64 {
+func BoolToFloat(b bool) float64 {
 	if b {
 		return 1
 	}

@@ -1,11 +1,8 @@
 package status
 
 import (
-	"fmt"
-	"maps"
 	"os"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
@@ -15,30 +12,17 @@ import (
 	"backhand/gossip/node"
 )
 
-// metricSections lists the sections of reference/metrics.md. Each metric is documented in the first
-// section whose regular expression matches its name.
-var metricSections = []struct{ title, names string }{
-	{"Requests and routes", `request|attempts|refusals|answer|decision|hedges|cookies|unproved|chain|route`},
-	{"Farms", `farm_|fronts|verdict`},
-	{"Members", `member_`},
-	{"DNS failover", `dns_address`},
-	{"Connections and TLS", `connections|http2|tls|certificate`},
-	{"Nodes, beats and keys", `node|peer|beat|load_|snapshot|unauthenticated`},
-	{"Mirroring", `mirror_`},
-	{"Agent", ``},
-}
-
-// gatherAllMetrics returns all of backhand's metrics by name. It combines several test clusters,
+// GatherAllMetrics returns all of backhand's metrics by name. It combines several test clusters,
 // because no single cluster produces every metric.
-func gatherAllMetrics(t *testing.T) map[string]*dto.MetricFamily {
+func GatherAllMetrics(t *testing.T) map[string]*dto.MetricFamily {
 	t.Helper()
-	s, info := farmsCluster()
-	info.Mirrors = []Mirror{{To: "http://10.58.9.2:4446/athena", Told: now}}
+	s, info := FarmsCluster()
+	info.Mirrors = []Mirror{{To: "http://10.58.9.2:4446/athena", Told: Now}}
 	info.Listeners = []Listener{{Name: ":80", Refused: []Count{{"total", 1}}, HTTP2: []Count{{"resets", 1}}}}
 	info.DNSAddresses = []DNSAddress{{Name: "example.com", Address: "192.0.2.1", Host: "www1"}}
 	info.Copies = &Copies{}
 	info.Routes[0].Split = &Split{Shares: map[string]int{"web": 100}}
-	rare := newMetrics(func() (*node.Snapshot, Info) { return s, info }, fixedNow)
+	rare := newMetrics(func() (*node.Snapshot, Info) { return s, info }, FixedNow)
 	o := sampleObservation()
 	o.Empty, o.Reason, o.Hedge, o.Cookies = "503", "empty", "won", []string{"stick"}
 	o.Hold, o.Retry404 = "released", "found"
@@ -46,7 +30,7 @@ func gatherAllMetrics(t *testing.T) map[string]*dto.MetricFamily {
 	rare.Observe(o)
 
 	all := map[string]*dto.MetricFamily{}
-	for _, m := range []*Metrics{rare, sampleMetrics(), newEventfulCluster(14, 30).metrics} {
+	for _, m := range []*Metrics{rare, sampleMetrics(), NewEventfulCluster(14, 30).Metrics} {
 		families, err := m.registry.Gather()
 		if err != nil {
 			t.Fatal(err)
@@ -81,42 +65,8 @@ func gatherAllMetrics(t *testing.T) map[string]*dto.MetricFamily {
 	return all
 }
 
-func TestMetricsPage(t *testing.T) {
-	all := gatherAllMetrics(t)
-	var page strings.Builder
-	for _, section := range metricSections {
-		fmt.Fprintf(&page, "\n## %s\n\n", section.title)
-		var shared []string
-		if section.title == "Members" {
-			shared = []string{"farm", "id", "member"}
-			page.WriteString("All of these also have the labels `farm`, `id` and `member`.\n\n")
-		}
-		page.WriteString("| Metric | Type | Labels | Meaning |\n| --- | --- | --- | --- |\n")
-		belongs := regexp.MustCompile(`^backhand_(` + section.names + `)`)
-		for _, name := range slices.Sorted(maps.Keys(all)) {
-			if !belongs.MatchString(name) {
-				continue
-			}
-			f := all[name]
-			delete(all, name)
-			var labels []string
-			for _, l := range f.GetMetric()[0].GetLabel() {
-				if !slices.Contains(shared, l.GetName()) {
-					labels = append(labels, "`"+l.GetName()+"`")
-				}
-			}
-			if len(labels)+len(shared) != len(f.GetMetric()[0].GetLabel()) {
-				t.Errorf("%s lacks one of the labels %q", name, shared)
-			}
-			fmt.Fprintf(&page, "| `%s` | %s | %s | %s |\n", name, strings.ToLower(f.GetType().String()),
-				strings.Join(labels, ", "), f.GetHelp())
-		}
-	}
-	checkGeneratedPage(t, "reference/metrics.md", page.String())
-}
-
 func TestMonitoringFilesUseExistingMetrics(t *testing.T) {
-	metrics := gatherAllMetrics(t)
+	metrics := GatherAllMetrics(t)
 	for _, file := range []string{"monitoring/alerts.yml", "monitoring/grafana.json", "docs/monitoring.md"} {
 		text, err := os.ReadFile("../contrib/" + file)
 		names := regexp.MustCompile(`backhand_\w+`).FindAllString(string(text), -1)

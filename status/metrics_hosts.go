@@ -47,10 +47,10 @@ func (m *hostMetrics) collect(e *metricEmitter, cs *clusterStatus) {
 		cs.fillHost(host, n.ID)
 		e.gauge(m.load, host.Load, name, id)
 		e.gauge(m.cpus, float64(host.CPUs), name, id)
-		e.gauge(m.cpuUsed, host.cpuUsed(), name, id)
+		e.gauge(m.cpuUsed, host.CPUShare(), name, id)
 		e.gauge(m.memoryTotal, float64(host.MemTotal), name, id)
 		e.gauge(m.memoryAvailable, float64(host.MemAvailable), name, id)
-		e.gauge(m.otherWork, boolToFloat(host.OtherWork), name, id)
+		e.gauge(m.otherWork, BoolToFloat(host.OtherWork), name, id)
 		e.gauge(m.otherWorkShare, host.OtherWorkShare, name, id)
 	}
 }

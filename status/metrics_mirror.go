@@ -46,7 +46,7 @@ func (s *mirrorMetrics) descs() []*prometheus.Desc {
 func (s *mirrorMetrics) collect(e *metricEmitter, all []Mirror, now time.Time) {
 	for _, m := range all {
 		to := human.Printable(m.To)
-		e.gauge(s.up, boolToFloat(!m.Failing && !m.Told.IsZero()), to)
+		e.gauge(s.up, BoolToFloat(!m.Failing && !m.Told.IsZero()), to)
 		if !m.Told.IsZero() {
 			e.gauge(s.updateAge, max(0, now.Sub(m.Told)).Seconds(), to)
 		}

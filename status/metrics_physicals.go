@@ -68,8 +68,8 @@ func (s *physicalMetrics) collectFarms(e *metricEmitter, snap *node.Snapshot, no
 	farms, _ := newFarmViews(snap, now)
 	for i := range farms {
 		f := &farms[i]
-		e.gauge(s.farmOff, boolToFloat(f.Standing.Off), f.Name)
-		e.gauge(s.farmDown, boolToFloat(f.Standing.Down), f.Name)
+		e.gauge(s.farmOff, BoolToFloat(f.Standing.Off), f.Name)
+		e.gauge(s.farmDown, BoolToFloat(f.Standing.Down), f.Name)
 		e.gauge(s.farmCandidates, float64(f.Candidates), f.Name)
 	}
 }
@@ -78,10 +78,10 @@ func (s *physicalMetrics) collectMember(e *metricEmitter, r *Row) {
 	if r.Standing == nil {
 		return
 	}
-	e.gauge(s.memberOff, boolToFloat(r.Standing.Off), r.Farm, r.Name, r.ID)
-	e.gauge(s.memberDrain, boolToFloat(r.Standing.Drain), r.Farm, r.Name, r.ID)
-	e.gauge(s.memberDown, boolToFloat(r.Standing.Down), r.Farm, r.Name, r.ID)
-	e.gauge(s.statsOverdue, boolToFloat(r.Standing.Out), r.Farm, r.Name, r.ID)
+	e.gauge(s.memberOff, BoolToFloat(r.Standing.Off), r.Farm, r.Name, r.ID)
+	e.gauge(s.memberDrain, BoolToFloat(r.Standing.Drain), r.Farm, r.Name, r.ID)
+	e.gauge(s.memberDown, BoolToFloat(r.Standing.Down), r.Farm, r.Name, r.ID)
+	e.gauge(s.statsOverdue, BoolToFloat(r.Standing.Out), r.Farm, r.Name, r.ID)
 	if r.UpdateAge != nil {
 		e.gauge(s.updateAge, *r.UpdateAge, r.Farm, r.Name, r.ID)
 	}

@@ -19,7 +19,7 @@ import (
 	"backhand/gossip/node"
 )
 
-func sampleMetrics() *Metrics { return newMetrics(sampleSource, fixedNow) }
+func sampleMetrics() *Metrics { return newMetrics(SampleSource, FixedNow) }
 
 func sampleObservation() Observation {
 	return Observation{
@@ -28,8 +28,8 @@ func sampleObservation() Observation {
 	}
 }
 
-// scrape returns all metrics in the Prometheus text format.
-func scrape(t *testing.T, m *Metrics) string {
+// Scrape returns all metrics in the Prometheus text format.
+func Scrape(t *testing.T, m *Metrics) string {
 	t.Helper()
 	w := httptest.NewRecorder()
 	m.Handler().ServeHTTP(w, httptest.NewRequest("GET", "/backhand/metrics", nil))
@@ -51,7 +51,7 @@ func TestMetricsPassPrometheusLint(t *testing.T) {
 		t.Errorf("%s: %s", p.Metric, p.Text)
 	}
 	pedantic := prometheus.NewPedanticRegistry()
-	pedantic.MustRegister(m.requestMetrics, newClusterCollector(sampleSource, fixedNow))
+	pedantic.MustRegister(m.requestMetrics, newClusterCollector(SampleSource, FixedNow))
 	if _, err := pedantic.Gather(); err != nil {
 		t.Error(err)
 	}
@@ -66,16 +66,16 @@ func TestScrapeOfTheSeedCluster(t *testing.T) {
 	m.Observe(Observation{Status: 404, Reason: "route"})
 	m.Observe(Observation{Route: "/", Farm: "web", Member: "www1", Attempts: 1, Unproved: 1})
 	var ours strings.Builder
-	for line := range strings.Lines(scrape(t, m)) {
+	for line := range strings.Lines(Scrape(t, m)) {
 		if strings.Contains(line, "backhand_") && !strings.HasPrefix(line, "backhand_build_info") { // the Go version changes
 			ours.WriteString(line)
 		}
 	}
-	checkGolden(t, "seed.metrics", []byte(ours.String()))
+	CheckGolden(t, "seed.metrics", []byte(ours.String()))
 }
 
 func TestScrapeIncludesProcessMetrics(t *testing.T) {
-	text := scrape(t, sampleMetrics())
+	text := Scrape(t, sampleMetrics())
 	for _, name := range []string{"go_goroutines ", "process_open_fds ", `backhand_build_info{build="1a2b3c4 go1.26",goversion="go`} {
 		if !strings.Contains(text, "\n"+name) {
 			t.Errorf("the metrics lack %s", name)
@@ -84,28 +84,28 @@ func TestScrapeIncludesProcessMetrics(t *testing.T) {
 }
 
 func TestMetricsFollowSnapshot(t *testing.T) {
-	nodes := []*node.Node{healthyNode(1, "balancer"), healthyNode(2, "www1", "web")}
-	m := newMetrics(func() (*node.Snapshot, Info) { return snapshot(node.NewLiveSet(), nodes), sampleInfo() }, fixedNow)
-	if !strings.Contains(scrape(t, m), `backhand_peer_age_seconds{id="`+id(2).String()+`",node="www1"} 0.5`) {
+	nodes := []*node.Node{HealthyNode(1, "balancer"), HealthyNode(2, "www1", "web")}
+	m := newMetrics(func() (*node.Snapshot, Info) { return Snapshot(node.NewLiveSet(), nodes), SampleInfo() }, FixedNow)
+	if !strings.Contains(Scrape(t, m), `backhand_peer_age_seconds{id="`+TestID(2).String()+`",node="www1"} 0.5`) {
 		t.Error("the metrics lack the age of www1")
 	}
 	nodes = nodes[:1]
-	if strings.Contains(scrape(t, m), "www1") {
+	if strings.Contains(Scrape(t, m), "www1") {
 		t.Error("www1 is gone but still has metrics")
 	}
 }
 
 func TestHostileNamesDoNotBreakAScrape(t *testing.T) {
-	farm := injectionName()[:node.MaxFarm]
-	twice := []*node.Node{healthyNode(2, injectionName(), farm), healthyNode(3, injectionName(), farm), healthyNode(4, "www", "web", "web")}
-	info := sampleInfo()
+	farm := InjectionName()[:node.MaxFarm]
+	twice := []*node.Node{HealthyNode(2, InjectionName(), farm), HealthyNode(3, InjectionName(), farm), HealthyNode(4, "www", "web", "web")}
+	info := SampleInfo()
 	info.Beats.Rejected = []Count{{"x", 1}, {"x", 2}, {"\xff", 3}}
-	m := newMetrics(func() (*node.Snapshot, Info) { return snapshot(node.NewLiveSet(), twice), info }, fixedNow)
+	m := newMetrics(func() (*node.Snapshot, Info) { return Snapshot(node.NewLiveSet(), twice), info }, FixedNow)
 	m.Observe(Observation{
-		Route: injectionName(), Farm: "\xff", Member: injectionName(), Empty: "\xff",
+		Route: InjectionName(), Farm: "\xff", Member: InjectionName(), Empty: "\xff",
 		Status: -7, Attempts: -1, Refusals: -1, Unproved: -1, Wait: -1, Took: -1,
 	})
-	text := scrape(t, m)
+	text := Scrape(t, m)
 	if !utf8.ValidString(text) || strings.Contains(text, "\x1b") {
 		t.Error("names are not sanitized")
 	}
@@ -142,10 +142,10 @@ func TestScrapeWithoutMembers(t *testing.T) {
 func TestTooManyMembersAreCounted(t *testing.T) {
 	var all []node.Physical
 	for i := range maxMemberSeries + 7 {
-		all = append(all, physical("f", fmt.Sprintf("app%d", i), "http://h/"))
+		all = append(all, Physical("f", fmt.Sprintf("app%d", i), "http://h/"))
 	}
-	s := snapshot(node.NewLiveSet(), nil, all...)
-	text := scrape(t, newMetrics(func() (*node.Snapshot, Info) { return s, Info{} }, fixedNow))
+	s := Snapshot(node.NewLiveSet(), nil, all...)
+	text := Scrape(t, newMetrics(func() (*node.Snapshot, Info) { return s, Info{} }, FixedNow))
 	if n := strings.Count(text, "\nbackhand_member_up{"); n != maxMemberSeries || !strings.Contains(text, "\nbackhand_series_omitted 7\n") {
 		t.Errorf("got %d member series, want maxMemberSeries and 7 omitted", n)
 	}
@@ -184,7 +184,7 @@ func TestChainDroppedMetric(t *testing.T) {
 		{Name: "/c", Farm: "web", Chain: []string{"byRandom"}},
 	}}
 	var got []string
-	for line := range strings.Lines(scrape(t, newMetrics(func() (*node.Snapshot, Info) { return sampleCluster(), info }, fixedNow))) {
+	for line := range strings.Lines(Scrape(t, newMetrics(func() (*node.Snapshot, Info) { return SampleCluster(), info }, FixedNow))) {
 		if strings.HasPrefix(line, "backhand_chain_dropped_total{") || strings.HasPrefix(line, "backhand_access_log") {
 			got = append(got, strings.TrimSpace(line))
 		}
@@ -202,15 +202,15 @@ func TestChainDroppedMetric(t *testing.T) {
 }
 
 func TestRouteKMetric(t *testing.T) {
-	n := healthyNode(2, "www1", "web")
+	n := HealthyNode(2, "www1", "web")
 	n.Services[0].Arrivals = 6.5
-	s := snapshot(node.NewLiveSet(), []*node.Node{n}, physical("web", "app01", "http://h/"), physical("reports", "app01", "http://h/"))
+	s := Snapshot(node.NewLiveSet(), []*node.Node{n}, Physical("web", "app01", "http://h/"), Physical("reports", "app01", "http://h/"))
 	m := newMetrics(func() (*node.Snapshot, Info) {
 		return s, Info{Routes: []Route{
 			{Name: "/", Farm: "web", Sorts: true}, {Name: "/calm", Farm: "web"}, {Name: "/reports", Farm: "reports", Sorts: true},
 		}}
-	}, fixedNow)
-	got := scrape(t, m)
+	}, FixedNow)
+	got := Scrape(t, m)
 	for _, want := range []string{
 		`backhand_route_k{route="/"} 6.5`, `backhand_route_k{route="/calm"} 6.5`,
 		`backhand_route_herds{route="/"} 1`, `backhand_route_herds{route="/calm"} 0`, `backhand_route_herds{route="/reports"} 0`,
@@ -294,11 +294,11 @@ func TestObserveDoesNotRetainStrings(t *testing.T) {
 	part := func(i int) string { return strings.Split(text, ";")[i] }
 	o := Observation{Route: part(0), Farm: part(1), Member: part(2), Empty: part(3), Reason: part(4), Status: 503}
 	m.Observe(o)
-	before := scrape(t, m)
+	before := Scrape(t, m)
 	for i := range buf {
 		buf[i] = 'x' // as the next request on the connection would
 	}
-	after := scrape(t, m)
+	after := Scrape(t, m)
 	for line := range strings.Lines(before) {
 		if strings.HasPrefix(line, "backhand_") && strings.Contains(line, "route") && !strings.Contains(after, line) {
 			t.Errorf("series changed with the buffer: %s", line)
@@ -338,13 +338,13 @@ func BenchmarkObserve(b *testing.B) {
 
 func BenchmarkView(b *testing.B) {
 	for name, s := range map[string]*node.Snapshot{
-		"seed": sampleCluster(), "crowd": snapshot(node.NewLiveSet(), leavingNodes(16384, "web")),
+		"seed": SampleCluster(), "crowd": Snapshot(node.NewLiveSet(), leavingNodes(16384, "web")),
 	} {
 		b.Run(name, func(b *testing.B) {
-			info := sampleInfo()
+			info := SampleInfo()
 			b.ReportAllocs()
 			for b.Loop() {
-				_ = NewView(s, info, now)
+				_ = NewView(s, info, Now)
 			}
 		})
 	}

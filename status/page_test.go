@@ -1,15 +1,11 @@
-package status
+package status_test
 
 import (
 	"bytes"
 	"encoding/json"
-	"flag"
 	"net/url"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -18,44 +14,21 @@ import (
 
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
+	"backhand/status"
+	"backhand/status/internal/cell"
+	"backhand/status/page"
+	"backhand/status/term"
 )
-
-var update = flag.Bool("update", false, "rewrite the golden files")
-
-// checkGolden compares got with a file in testdata, or writes the file with -update.
-func checkGolden(t *testing.T, name string, got []byte) {
-	t.Helper()
-	path := filepath.Join("testdata", name)
-	if *update {
-		if err := os.WriteFile(path, got, 0o644); err != nil {
-			t.Fatal(err)
-		}
-		return
-	}
-	want, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatalf("%v; run go test -update to create it", err)
-	}
-	if d := cmp.Diff(string(want), string(got)); d != "" {
-		t.Errorf("%s differs (run go test -update if the change is intended):\n%s", path, d)
-	}
-}
-
-var templates = sync.OnceValues(parseTemplates)
 
 // render returns the page for a view and a query string.
 func render(t interface {
 	Helper()
 	Fatal(...any)
-}, v View, query string,
+}, v status.View, query string,
 ) []byte {
 	t.Helper()
-	tmpl, err := templates()
-	if err != nil {
-		t.Fatal(err)
-	}
 	q, _ := url.ParseQuery(query) // ignore errors, as net/http does
-	body, err := page{cachedView: &cachedView{View: v, pathPrefix: DefaultPrefix}, Options: parsePageOptions(q), Viewer: v.Viewer}.render(tmpl)
+	body, err := page.Render(v, q)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -63,28 +36,28 @@ func render(t interface {
 }
 
 func TestGolden(t *testing.T) {
-	inRotation, rotatingInfo := keyRotationCluster()
-	demo := sampleInfo()
+	inRotation, rotatingInfo := status.KeyRotationCluster()
+	demo := status.SampleInfo()
 	demo.Note, demo.Viewer, demo.Routes = "The load figures of the five nodes are made up.", "127.0.0.1 for 10.58.4.99", nil
-	for name, v := range map[string]View{
-		"seed":  NewView(sampleCluster(), sampleInfo(), now),
-		"empty": NewView(snapshot(node.NewLiveSet(), nil), Info{}, now),
-		"demo":  NewView(snapshot(node.NewLiveSet(), []*node.Node{healthyNode(1, "balancer", "web")}), demo, now),
-		"keys":  NewView(inRotation, rotatingInfo, now),
+	for name, v := range map[string]status.View{
+		"seed":  status.NewView(status.SampleCluster(), status.SampleInfo(), status.Now),
+		"empty": status.NewView(status.Snapshot(node.NewLiveSet(), nil), status.Info{}, status.Now),
+		"demo":  status.NewView(status.Snapshot(node.NewLiveSet(), []*node.Node{status.HealthyNode(1, "balancer", "web")}), demo, status.Now),
+		"keys":  status.NewView(inRotation, rotatingInfo, status.Now),
 	} {
 		t.Run(name, func(t *testing.T) {
-			checkGolden(t, name+".html", render(t, v, ""))
+			status.CheckGolden(t, name+".html", render(t, v, ""))
 			text, err := json.MarshalIndent(v, "", "  ")
 			if err != nil {
 				t.Fatal(err)
 			}
-			checkGolden(t, name+".json", append(text, '\n'))
+			status.CheckGolden(t, name+".json", append(text, '\n'))
 			for width, file := range map[int]string{0: name + ".txt", 80: name + "-80.txt"} {
 				var b bytes.Buffer
-				if err := v.WriteTable(&b, width); err != nil {
+				if err := term.WriteTable(v, &b, width); err != nil {
 					t.Fatal(err)
 				}
-				checkGolden(t, file, b.Bytes())
+				status.CheckGolden(t, file, b.Bytes())
 			}
 		})
 	}
@@ -127,34 +100,34 @@ func textContent(n *html.Node) string {
 
 // injectionView returns a view in which every string from an untrusted source is an injection
 // attempt.
-func injectionView() View {
-	n := healthyNode(2, injectionName(), injectionName()[:node.MaxFarm])
-	n.Zone = injectionName()[:node.MaxZone]
-	n.Labels = []node.Label{{Key: injectionName()[:node.MaxLabel], Value: injectionName()[node.MaxLabel : 2*node.MaxLabel]}}
-	n.Services[0].Ready, n.Services[0].Why = false, injectionName()[:node.MaxWhy]
-	info := sampleInfo()
-	info.Warnings, info.Note, info.Viewer = []string{injectionName()}, injectionName(), injectionName()
-	info.Routes = []Route{{Name: injectionName(), Farm: injectionName(), Chain: []string{injectionName()}, WhenEmpty: injectionName()}}
-	info.Beats.Rejected = []Count{{injectionName(), 1}}
-	info.Keys, info.Findings = &Keys{Mode: injectionName(), Sealing: 1, Held: fingerprints(1)}, []finding.Finding{{Kind: injectionName(), Text: injectionName()}}
-	n.Services[0].Pushed = []node.Stat{{Name: injectionName()[:node.MaxStatName], Value: 1}}
-	n.Traffic = []node.Traffic{{Farm: injectionName(), Over: rateWindow, Requests: 1, Errors: 1, Blamed: injectionName(), Reason: injectionName()}}
-	n.Release, n.By, n.Why = injectionName(), injectionName(), injectionName()
-	info.Certificates = []Certificate{{Names: []string{injectionName()}, Source: injectionName(), OrderedBy: injectionName(), Error: injectionName()}}
-	info.History = new(History)
-	info.History.Add(Event{At: now, Member: injectionName(), Farm: injectionName(), State: injectionName(), Why: injectionName(), Who: injectionName()})
-	app := physical("web", injectionName(), "http://h/")
-	app.Standing = node.Standing{Off: true, Down: true, Why: injectionName()[:node.MaxWhy]}
+func injectionView() status.View {
+	n := status.HealthyNode(2, status.InjectionName(), status.InjectionName()[:node.MaxFarm])
+	n.Zone = status.InjectionName()[:node.MaxZone]
+	n.Labels = []node.Label{{Key: status.InjectionName()[:node.MaxLabel], Value: status.InjectionName()[node.MaxLabel : 2*node.MaxLabel]}}
+	n.Services[0].Ready, n.Services[0].Why = false, status.InjectionName()[:node.MaxWhy]
+	info := status.SampleInfo()
+	info.Warnings, info.Note, info.Viewer = []string{status.InjectionName()}, status.InjectionName(), status.InjectionName()
+	info.Routes = []status.Route{{Name: status.InjectionName(), Farm: status.InjectionName(), Chain: []string{status.InjectionName()}, WhenEmpty: status.InjectionName()}}
+	info.Beats.Rejected = []status.Count{{status.InjectionName(), 1}}
+	info.Keys, info.Findings = &status.Keys{Mode: status.InjectionName(), Sealing: 1, Held: status.Fingerprints(1)}, []finding.Finding{{Kind: status.InjectionName(), Text: status.InjectionName()}}
+	n.Services[0].Pushed = []node.Stat{{Name: status.InjectionName()[:node.MaxStatName], Value: 1}}
+	n.Traffic = []node.Traffic{{Farm: status.InjectionName(), Over: status.RateWindow, Requests: 1, Errors: 1, Blamed: status.InjectionName(), Reason: status.InjectionName()}}
+	n.Release, n.By, n.Why = status.InjectionName(), status.InjectionName(), status.InjectionName()
+	info.Certificates = []status.Certificate{{Names: []string{status.InjectionName()}, Source: status.InjectionName(), OrderedBy: status.InjectionName(), Error: status.InjectionName()}}
+	info.History = new(status.History)
+	info.History.Add(status.Event{At: status.Now, Member: status.InjectionName(), Farm: status.InjectionName(), State: status.InjectionName(), Why: status.InjectionName(), Who: status.InjectionName()})
+	app := status.Physical("web", status.InjectionName(), "http://h/")
+	app.Standing = node.Standing{Off: true, Down: true, Why: status.InjectionName()[:node.MaxWhy]}
 	app.Labels, app.Stats = n.Labels, n.Services[0].Pushed
-	app.Forwards = node.Forwards{Off: node.Forward{Farm: injectionName()}, Down: node.Forward{URL: &url.URL{Scheme: "http", Host: injectionName(), Path: "/" + injectionName()}}}
-	return NewView(node.NewSnapshot(node.Parts{
-		Taken: now, Self: id(1), Nodes: []*node.Node{n}, Physicals: []node.Physical{app}, Live: node.NewLiveSet(),
-		Farms: []node.FarmInfo{{Name: injectionName(), Standing: app.Standing, Forwards: app.Forwards}},
-	}), info, now)
+	app.Forwards = node.Forwards{Off: node.Forward{Farm: status.InjectionName()}, Down: node.Forward{URL: &url.URL{Scheme: "http", Host: status.InjectionName(), Path: "/" + status.InjectionName()}}}
+	return status.NewView(node.NewSnapshot(node.Parts{
+		Taken: status.Now, Self: status.TestID(1), Nodes: []*node.Node{n}, Physicals: []node.Physical{app}, Live: node.NewLiveSet(),
+		Farms: []node.FarmInfo{{Name: status.InjectionName(), Standing: app.Standing, Forwards: app.Forwards}},
+	}), info, status.Now)
 }
 
 func TestUntrustedNamesAreEscaped(t *testing.T) {
-	v, name := injectionView(), url.QueryEscape(injectionName())
+	v, name := injectionView(), url.QueryEscape(status.InjectionName())
 	for _, query := range []string{"", "as=table", "member=" + name + "&find=" + name + "&all=" + name} {
 		checkEscaped(t, render(t, v, query))
 	}
@@ -187,7 +160,7 @@ func checkEscaped(t *testing.T, page []byte) {
 }
 
 func TestPageHasNoExternalResources(t *testing.T) {
-	all := elements(t, render(t, NewView(sampleCluster(), sampleInfo(), now), ""))
+	all := elements(t, render(t, status.NewView(status.SampleCluster(), status.SampleInfo(), status.Now), ""))
 	for _, tag := range []string{"link", "script", "a"} {
 		for _, n := range all[tag] {
 			to := attr(n, "href") + attr(n, "src")
@@ -205,12 +178,12 @@ func TestPageHasNoExternalResources(t *testing.T) {
 }
 
 func TestTableIsAccessibleToScreenReaders(t *testing.T) {
-	checkTablesAccessible(t, NewView(sampleCluster(), sampleInfo(), now))
-	s, info := farmsCluster()
-	checkTablesAccessible(t, NewView(s, info, now))
+	checkTablesAccessible(t, status.NewView(status.SampleCluster(), status.SampleInfo(), status.Now))
+	s, info := status.FarmsCluster()
+	checkTablesAccessible(t, status.NewView(s, info, status.Now))
 }
 
-func checkTablesAccessible(t *testing.T, v View) {
+func checkTablesAccessible(t *testing.T, v status.View) {
 	t.Helper()
 	all := elements(t, render(t, v, "as=table"))
 	if len(all["table"]) != len(all["caption"]) {
@@ -222,15 +195,15 @@ func checkTablesAccessible(t *testing.T, v View) {
 		}
 	}
 	for _, tr := range all["tr"] {
-		state, condition := attr(tr, "data-state"), Condition(attr(tr, "class")).label()
-		if state != "" && !strings.Contains(textContent(tr), State(state).label()) && !strings.Contains(textContent(tr), condition) {
+		state, condition := attr(tr, "data-state"), cell.ConditionLabel(status.Condition(attr(tr, "class")))
+		if state != "" && !strings.Contains(textContent(tr), status.State(state).Label()) && !strings.Contains(textContent(tr), condition) {
 			t.Errorf("row %q shows the state %s only by colour", attr(tr, "data-name"), state)
 		}
 	}
 }
 
 func TestRowsExposeStateToCSS(t *testing.T) {
-	rows := elements(t, render(t, NewView(sampleCluster(), sampleInfo(), now), "as=table"))["tr"]
+	rows := elements(t, render(t, status.NewView(status.SampleCluster(), status.SampleInfo(), status.Now), "as=table"))["tr"]
 	got := map[string]string{}
 	for _, tr := range rows {
 		if name := attr(tr, "data-name"); name != "" {
@@ -248,7 +221,7 @@ func TestRowsExposeStateToCSS(t *testing.T) {
 
 func TestThePageMarksTheSameCandidatesAsTheView(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		v := NewView(drawCluster(rt), Info{}, now)
+		v := status.NewView(status.DrawCluster(rt), status.Info{}, status.Now)
 		var want, got []string
 		for _, r := range v.Rows {
 			if r.Candidate {
@@ -270,22 +243,11 @@ func TestRefreshForBrowsersWithoutScript(t *testing.T) {
 	for query, want := range map[string]string{
 		"": "2", "5": "5", "0": "", "-1": "2", "1": "1", "3600": "3600", "3601": "2", "5%3Burl=http://evil/": "2", "x": "2", "5&url=/": "",
 	} {
-		page := render(t, View{Agent: Agent{ID: "0123456789", ConfigHash: "0123456789"}}, "refresh="+query)
+		page := render(t, status.View{Agent: status.Agent{ID: "0123456789", ConfigHash: "0123456789"}}, "refresh="+query)
 		_, got, _ := strings.Cut(string(page), `<noscript><meta http-equiv="refresh" content="`)
 		got, _, _ = strings.Cut(got, `"`)
 		if got != want {
 			t.Errorf("?refresh=%s is %q, want %q", query, got, want)
 		}
-	}
-}
-
-func TestRenderErrorReturnsNoPartialPage(t *testing.T) {
-	tmpl, err := parseTemplates()
-	if err != nil {
-		t.Fatal(err)
-	}
-	// An ID that is too short makes the template fail partway.
-	if body, err := (page{cachedView: &cachedView{}}).render(tmpl); err == nil || body != nil {
-		t.Errorf("got %d bytes, error %v; want only an error", len(body), err)
 	}
 }

@@ -2,8 +2,6 @@ package status
 
 import (
 	"cmp"
-	"math"
-	"strconv"
 	"strings"
 	"time"
 
@@ -24,17 +22,6 @@ type Standing struct {
 
 func newStanding(s *node.Standing) *Standing {
 	return &Standing{Off: s.Off, Drain: s.Drain, Down: s.Down, Out: s.Out, Why: human.Printable(s.Why), Since: s.Since.Round(0)}
-}
-
-// flagsText returns the flags in mod_athena's terms: "on, up, in".
-func (s *Standing) flagsText() string {
-	word := func(is bool, yes, no string) string {
-		if is {
-			return yes
-		}
-		return no
-	}
-	return word(s.Off, "off", word(s.Drain, "drain", "on")) + ", " + word(s.Down, "down", "up") + ", " + word(s.Out, "out", "in")
 }
 
 // Forwards are the fallbacks of a farm or physical. Each is a farm name or a URL.
@@ -62,8 +49,8 @@ func forwardText(f node.Forward) string {
 // fillPhysical sets the fields of r that are specific to physicals.
 func (r *Row) fillPhysical(p *node.Physical, now time.Time) {
 	r.Standing, r.Forwards = newStanding(&p.Standing), newForwards(p.Forwards)
-	r.Capacity = finiteOrZero(p.Capacity)
-	r.Weight = finiteOrZero(cmp.Or(p.Weight, 1))
+	r.Capacity = FiniteOrZero(p.Capacity)
+	r.Weight = FiniteOrZero(cmp.Or(p.Weight, 1))
 	r.Labels = newLabels(p.Labels)
 	if !p.Updated.IsZero() {
 		age := max(0, now.Sub(p.Updated)).Seconds()
@@ -93,38 +80,7 @@ func newStats(m *node.Member, now time.Time) []Stat {
 		if !s.At.IsZero() {
 			age = max(0, now.Sub(s.At))
 		}
-		out = append(out, Stat{Name: human.Printable(s.Name), Value: finiteOrZero(s.Value), Age: age.Seconds()})
+		out = append(out, Stat{Name: human.Printable(s.Name), Value: FiniteOrZero(s.Value), Age: age.Seconds()})
 	}
 	return out
-}
-
-// maxShownStats limits the statistics per member on the page and terminal. The JSON has all.
-const maxShownStats = 4
-
-// statsCell lists pushed statistics: "queue 3, threads 12, 5 more".
-func (r Row) statsCell() string {
-	var words []string
-	for _, s := range r.Stats[:min(len(r.Stats), maxShownStats)] {
-		words = append(words, s.Name+" "+formatStatValue(s.Value))
-	}
-	if more := len(r.Stats) - len(words); more > 0 {
-		words = append(words, human.Count(uint64(more))+" more")
-	}
-	return strings.Join(words, ", ")
-}
-
-// formatStatValue formats a value of unknown unit: integers in full, others with four digits.
-func formatStatValue(v float64) string {
-	if v == math.Trunc(v) && math.Abs(v) < 1e12 {
-		return strconv.FormatFloat(v, 'f', 0, 64)
-	}
-	return strconv.FormatFloat(v, 'g', 4, 64)
-}
-
-// flagsCell returns a physical's flags, or "" for a node, whose own agent decides its state.
-func (r Row) flagsCell() string {
-	if r.Standing == nil {
-		return ""
-	}
-	return r.Standing.flagsText()
 }

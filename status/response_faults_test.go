@@ -22,7 +22,7 @@ func TestResponseFaultsAreCountedByMember(t *testing.T) {
 	m.Observe(Observation{Path: "/b\x01/t0ken" + strings.Repeat("/b", 500), Faults: []Fault{old}})
 	m.Observe(Observation{Path: "/c", Faults: []Fault{bareLFFault("app02", true)}})
 	m.Observe(sampleObservation())
-	now := fixedNow().Round(0)
+	now := FixedNow().Round(0)
 	want := []FaultCount{
 		{Farm: "web", Member: "app01", Kind: "bare_lf", Text: old.Text, N: 2, Path: "/b\uFFFD/*" + strings.Repeat("/b", 95) + "/", Last: now},
 		{Farm: "web", Member: "app01", Kind: "status", Text: "Odd.", N: 1, Path: "/a", Last: now},
@@ -31,7 +31,7 @@ func TestResponseFaultsAreCountedByMember(t *testing.T) {
 	if diff := cmp.Diff(want, m.Faults()); diff != "" {
 		t.Error(diff)
 	}
-	text := scrape(t, m)
+	text := Scrape(t, m)
 	for _, line := range []string{
 		`backhand_answer_faults_total{farm="web",kind="bare_lf",member="app01",result="mended"} 2`,
 		`backhand_answer_faults_total{farm="web",kind="bare_lf",member="app02",result="refused"} 1`,
@@ -45,8 +45,8 @@ func TestResponseFaultsAreCountedByMember(t *testing.T) {
 // Each member that sent a faulty response in the last hour must be reported as a finding, with
 // advice on how to fix the problem.
 func TestResponseFaultsBecomeFindings(t *testing.T) {
-	s, info := sampleSource()
-	now := fixedNow()
+	s, info := SampleSource()
+	now := FixedNow()
 	info.Faults = []FaultCount{
 		{Farm: "web", Member: "app01", Kind: "bare_lf", N: 3, Path: "/a", Last: now.Add(-time.Minute)},
 		{Farm: "web", Member: "app01", Kind: "status", N: 1, Path: "/b", Last: now},
@@ -81,7 +81,7 @@ func TestResponseFaultsAreBounded(t *testing.T) {
 	if len(all) != maxFaultCounters+1 || others.Member != overflowLabel || others.N != 2*maxFaultCounters {
 		t.Errorf("%d counts; %+v", len(all), others)
 	}
-	findings := faultFindings(all, fixedNow())
+	findings := faultFindings(all, FixedNow())
 	last := findings[len(findings)-1].Text
 	if want := fmt.Sprintf("%d more members", maxFaultCounters+1-maxFaultFindings); len(findings) != maxFaultFindings+1 || !strings.HasPrefix(last, want) {
 		t.Errorf("%d findings, the last is %q, want %s", len(findings), last, want)

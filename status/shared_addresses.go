@@ -1,11 +1,6 @@
 package status
 
-import (
-	"cmp"
-	"strings"
-
-	"backhand/gossip/text/human"
-)
+import "backhand/gossip/text/human"
 
 // SharedAddress is a virtual IP address and the nodes that hold it.
 type SharedAddress struct {
@@ -18,9 +13,4 @@ func newSharedAddresses(all []SharedAddress) (out []SharedAddress) {
 		out = append(out, SharedAddress{human.Printable(a.Address), sanitizeAll(a.Holders)})
 	}
 	return out
-}
-
-// holderText returns text such as "192.0.2.1 is held by lb1".
-func (a SharedAddress) holderText() string {
-	return a.Address + " is held by " + cmp.Or(strings.Join(a.Holders, " and "), "no node")
 }

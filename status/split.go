@@ -1,11 +1,6 @@
 package status
 
 import (
-	"fmt"
-	"maps"
-	"slices"
-	"strings"
-
 	"github.com/prometheus/client_golang/prometheus"
 
 	"backhand/gossip/text/human"
@@ -18,19 +13,6 @@ type Split struct {
 	File       map[string]int `json:"file"`   // as configured
 	Overridden bool           `json:"overridden"`
 	By         string         `json:"by,omitempty"` // the operator who set the override
-}
-
-// label returns text such as "canary 5%, web 95%". It names the operator of an override.
-func (s *Split) label() string {
-	farms := slices.Sorted(maps.Keys(s.Shares))
-	for i, farm := range farms {
-		farms[i] = fmt.Sprintf("%s %d%%", farm, s.Shares[farm])
-	}
-	text := strings.Join(farms, ", ")
-	if s.Overridden {
-		text += " (override by " + s.By + ")"
-	}
-	return human.Printable(text)
 }
 
 // splitMetrics exports the shares of routes. They are configured, so no limit is needed.
@@ -54,7 +36,7 @@ func (s *splitMetrics) collect(e *metricEmitter, routes []Route) {
 		if r.Split == nil {
 			continue
 		}
-		e.gauge(s.overridden, boolToFloat(r.Split.Overridden), routeLabel(r.Name))
+		e.gauge(s.overridden, BoolToFloat(r.Split.Overridden), routeLabel(r.Name))
 		for farm, percent := range r.Split.Shares {
 			e.gauge(s.share, float64(percent)/100, routeLabel(r.Name), human.Printable(farm))
 		}

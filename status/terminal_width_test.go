@@ -1,4 +1,4 @@
-package status
+package status_test
 
 import (
 	"fmt"
@@ -9,24 +9,26 @@ import (
 
 	"backhand/gossip/finding"
 	"backhand/gossip/text/tabular"
+	"backhand/status"
+	"backhand/status/term"
 )
 
-func terminalText(v View, width int) string {
+func terminalText(v status.View, width int) string {
 	var b strings.Builder
-	_ = v.WriteTable(&b, width) // writing to memory cannot fail
+	_ = term.WriteTable(v, &b, width) // writing to memory cannot fail
 	return b.String()
 }
 
 // drawLongView returns a random View with long text in every section. The names in it differ only
 // in the middle, so that truncation can make them look alike.
-func drawLongView(t *rapid.T) View {
+func drawLongView(t *rapid.T) status.View {
 	part := rapid.Custom(func(t *rapid.T) string {
 		return strings.Repeat(rapid.SampledFrom([]string{"w", "eu-", "東", "e\u0301", "🚀"}).Draw(t, "letter"),
 			rapid.SampledFrom([]int{1, 1, 4, 8, 15, 40}).Draw(t, "count"))
 	})
 	prefix, suffix, farm, word := part.Draw(t, "prefix"), part.Draw(t, "suffix"), part.Draw(t, "farm"), part.Draw(t, "word")
 	sentence := strings.Repeat(word+" ", 5) + word + word
-	v := NewView(sampleCluster(), sampleInfo(), now)
+	v := status.NewView(status.SampleCluster(), status.SampleInfo(), status.Now)
 	rows := v.Rows
 	v.Rows, v.Agent.Name, v.Cluster, v.Note, v.Warnings = nil, prefix+suffix, farm, sentence, []string{sentence}
 	for i := range rapid.SampledFrom([]int{200, 11, 11, 2, 1}).Draw(t, "members") {
@@ -39,10 +41,10 @@ func drawLongView(t *rapid.T) View {
 		v.Rows = append(v.Rows, r)
 	}
 	v.Findings = []finding.Finding{{Text: sentence + "; run backhand undrain " + prefix + suffix, Remedy: "run backhand undrain " + prefix + suffix}}
-	v.Verdict.Causes[0].What, v.AllFarms[0].Name, v.Keys = sentence, farm, &KeyView{Summary: []string{sentence}}
-	v.Certificates = []Certificate{{Names: []string{prefix + suffix, word}, Error: sentence}}
-	v.Farms = []FarmView{{Name: farm, State: Off, Why: sentence, Forwards: &Forwards{Off: word, Down: farm}}}
-	v.Routes[0].Name, v.Routes[0].Split = prefix+suffix, &Split{Shares: map[string]int{farm: 5, word: 95}, Overridden: true, By: word}
+	v.Verdict.Causes[0].What, v.AllFarms[0].Name, v.Keys = sentence, farm, &status.KeyView{Summary: []string{sentence}}
+	v.Certificates = []status.Certificate{{Names: []string{prefix + suffix, word}, Error: sentence}}
+	v.Farms = []status.FarmView{{Name: farm, State: status.Off, Why: sentence, Forwards: &status.Forwards{Off: word, Down: farm}}}
+	v.Routes[0].Name, v.Routes[0].Split = prefix+suffix, &status.Split{Shares: map[string]int{farm: 5, word: 95}, Overridden: true, By: word}
 	return v
 }
 
@@ -54,7 +56,7 @@ func TestLongViewsFit100Columns(t *testing.T) {
 	for seed := range 12 {
 		v := views.Example(seed)
 		var watch strings.Builder
-		_ = v.WriteWatch(&watch, 100, 0)
+		_ = term.WriteWatch(v, &watch, 100, 0)
 		for _, out := range []string{terminalText(v, 100), watch.String()} {
 			for line := range strings.SplitSeq(out, "\n") {
 				if n := len([]rune(widen.Replace(line))); n > 100 {
@@ -80,7 +82,7 @@ func TestWrappingKeepsCommandsUsable(t *testing.T) {
 		for _, format := range []string{"run %s", "use '%s' there", "run %s to repair it"} {
 			for length := 0; length < 50; length += 3 {
 				text := strings.Repeat("a ", length) + fmt.Sprintf(format, command)
-				out := terminalText(View{Warnings: []string{text}}, 100)
+				out := terminalText(status.View{Warnings: []string{text}}, 100)
 				if pasted := strings.ReplaceAll(out, "\\\n", ""); !strings.Contains(pasted, command) {
 					t.Fatalf("the command is broken:\n%s", out)
 				}
@@ -90,7 +92,7 @@ func TestWrappingKeepsCommandsUsable(t *testing.T) {
 }
 
 func TestMembersWithOneNameAreToldApart(t *testing.T) {
-	v := View{Rows: []Row{
+	v := status.View{Rows: []status.Row{
 		{Name: "app", Address: "[2001:db8::1]:80"},
 		{Name: "app", Address: "[2001:db8::2]:80", ID: "aaaa"},
 		{Name: "app", Address: "[2001:db8::2]:80", ID: "bbbb"},
@@ -104,7 +106,7 @@ func TestMembersWithOneNameAreToldApart(t *testing.T) {
 }
 
 func TestIdleClusterOmitsEmptyFigures(t *testing.T) {
-	out := terminalText(NewView(sampleCluster(), sampleInfo(), now), 100)
+	out := terminalText(status.NewView(status.SampleCluster(), status.SampleInfo(), status.Now), 100)
 	for _, unwanted := range []string{"0 load balancers", "P99", "VERSION", "FORWARD IF"} {
 		if strings.Contains(out, unwanted) {
 			t.Errorf("%q in\n%s", unwanted, out)

@@ -62,7 +62,7 @@ type Cause struct {
 // Thresholds and limits for causes.
 const (
 	criticalErrorRatio  = 0.01 // of a farm's requests
-	warningErrorRatio   = 0.001
+	WarningErrorRatio   = 0.001
 	mostErrorRatio      = 0.65
 	warningUtilization  = 0.85
 	minMaintenanceRatio = 0.25 // of all requests
@@ -71,12 +71,12 @@ const (
 	minSlowRequests     = 5    // per rateWindow; on a quiet site, the p99 is a single request
 	lowTrafficRatio     = 1.0 / 3
 	minSignificantRate  = 5    // requests per second; below this, percentiles and dips are noise
-	idleRequestRate     = 0.05 // announced rates approach 0 gradually
-	maxSnapshotAge      = 3 * time.Second
+	IdleRequestRate     = 0.05 // announced rates approach 0 gradually
+	MaxSnapshotAge      = 3 * time.Second
 
 	causeHoldDuration = 30 * time.Second // how long a resolved cause stays visible
 	maxCauses         = 32
-	maxNamedMembers   = 3
+	MaxNamedMembers   = 3
 	maxCausesPerKind  = 4 // of findings
 )
 
@@ -120,7 +120,7 @@ type trackedCause struct {
 
 func (c trackedCause) withMembers(members []*memberStatus) trackedCause {
 	for i, m := range members {
-		if i < maxNamedMembers {
+		if i < MaxNamedMembers {
 			c.Members = append(c.Members, human.Printable(m.member.Name))
 		} else {
 			c.More++
@@ -164,8 +164,8 @@ func (cs *clusterStatus) causes() []trackedCause {
 	}
 	slices.SortStableFunc(all, func(a, b trackedCause) int {
 		return cmp.Or(
-			cmp.Compare(b.Level, a.Level), cmp.Compare(boolToFloat(b.Until.IsZero()), boolToFloat(a.Until.IsZero())),
-			cmp.Compare(boolToFloat(a.isConsequence()), boolToFloat(b.isConsequence())), cmp.Compare(a.kind, b.kind),
+			cmp.Compare(b.Level, a.Level), cmp.Compare(BoolToFloat(b.Until.IsZero()), BoolToFloat(a.Until.IsZero())),
+			cmp.Compare(BoolToFloat(a.isConsequence()), BoolToFloat(b.isConsequence())), cmp.Compare(a.kind, b.kind),
 		)
 	})
 	return all[:min(len(all), maxCauses)]
@@ -187,7 +187,7 @@ func (cs *clusterStatus) causeStart(key causeKey) time.Time {
 	_, waited := cs.describeHang(cs.farms[i])
 	start := cs.now.Add(-waited)
 	for _, e := range cs.history.events.list {
-		if e.State == eventStateHanging && e.Farm == key.subject && e.Until.After(start) && e.Until.Before(cs.now) {
+		if e.State == EventStateHanging && e.Farm == key.subject && e.Until.After(start) && e.Until.Before(cs.now) {
 			start = e.Until
 		}
 	}
@@ -254,7 +254,7 @@ func (cs *clusterStatus) clusterCauses() (all []trackedCause) {
 		all[i].explainBy(cs.info.Findings)
 	}
 	explained, countsByKind := len(all), map[string]int{}
-	if cs.now.Sub(cs.snapshot.Taken) > maxSnapshotAge {
+	if cs.now.Sub(cs.snapshot.Taken) > MaxSnapshotAge {
 		add(causeKey{kind: causeStaleSnapshot}, self+" has outdated data", "its view of the cluster is out of date", cs.snapshot.Taken)
 		all[len(all)-1].Alert = alertStale
 	}
@@ -296,16 +296,16 @@ func (cs *clusterStatus) clusterCauses() (all []trackedCause) {
 	if m := &cs.maintenance; m.traffic.Requests > minMaintenanceRatio*cs.requestRate {
 		routes := tabular.Truncate(human.Printable(strings.Join(slices.Sorted(maps.Keys(m.errorsByMember)), ", ")), 90)
 		add(causeKey{kind: causeMaintenance}, "Clients get a maintenance page",
-			"a route answers with 503"+strings.TrimRight(" "+parenthesize(routes), " "), time.Time{})
+			"a route answers with 503"+strings.TrimRight(" "+Parenthesize(routes), " "), time.Time{})
 		c, fronts := &all[len(all)-1], slices.Sorted(slices.Values(cs.maintenanceFronts))
-		c.Members = sanitizeAll(fronts[:min(len(fronts), maxNamedMembers)])
+		c.Members = sanitizeAll(fronts[:min(len(fronts), MaxNamedMembers)])
 		c.More, c.Alert = len(fronts)-len(c.Members), alertMaintenance
 		c.Remedy = "remove that route's answer when you are done, and reload"
 	}
 	if baseline := baselineMedian(cs.history.clusterPoints, func(p historyPoint) float32 { return p.requests }); baseline >= minSignificantRate && cs.requestRate < lowTrafficRatio*baseline {
 		// Requests count when they end, so the start of a hang looks like a loss of traffic.
 		add(causeKey{kind: causeLowTraffic}, "Unusually few requests are completing",
-			formatRate(cs.requestRate)+"/s, usually "+formatRate(baseline)+"/s: requests hang, or fewer arrive", time.Time{})
+			FormatRate(cs.requestRate)+"/s, usually "+FormatRate(baseline)+"/s: requests hang, or fewer arrive", time.Time{})
 		all[len(all)-1].Remedy = "open the site from outside, and run backhand doctor if that fails"
 	}
 	return all
@@ -350,7 +350,7 @@ func (cs *clusterStatus) hasLostAllClients(lost []*memberStatus) bool {
 	confirmed := false
 	for _, m := range cs.members {
 		if m.farmStatus != nil && m.canServe() && m.member.Answers() {
-			if m.announcedLoad().requestRate > idleRequestRate {
+			if m.announcedLoad().requestRate > IdleRequestRate {
 				return false
 			}
 			confirmed = true
@@ -372,14 +372,14 @@ func (cs *clusterStatus) farmCauses(f *farmStatus) (all []trackedCause) {
 		all = append(all, cs.unavailableCause(causeKey{causeMembersUnavailable, f.name}, lost, "members of "+name))
 	}
 	slices.SortStableFunc(failing, func(a, b *memberStatus) int { return cmp.Compare(b.errorRate, a.errorRate) })
-	if share := f.errorRatio(); share >= warningErrorRatio {
+	if share := f.errorRatio(); share >= WarningErrorRatio {
 		c := warning(causeFailedRequests, describeErrorRatio(share, name), "Requests to "+name+" failed recently", "").withErrorSources(f, failing)
 		if share >= criticalErrorRatio {
 			c.Level = finding.LevelErrors
 		}
 		all = append(all, c)
 	} else if len(failing) > 0 {
-		text := shortenName(human.Printable(failing[0].member.Name)) + " is failing"
+		text := ShortenName(human.Printable(failing[0].member.Name)) + " is failing"
 		if len(failing) > 1 {
 			text = fmt.Sprintf("%d members of %s are failing", len(failing), name)
 		}
@@ -400,14 +400,14 @@ func (cs *clusterStatus) farmCauses(f *farmStatus) (all []trackedCause) {
 		all = append(all, c)
 	} else if f.utilization != nil && *f.utilization > warningUtilization && (f.isOverloaded() || !f.mayHoldLongPolls()) {
 		all = append(all, warning(causeNearCapacity, name+" is near capacity", name+" was recently near capacity",
-			formatPercent(*f.utilization)+" busy"))
+			FormatPercent(*f.utilization)+" busy"))
 	}
 	if p99 := f.traffic.Wait(0.99).Seconds(); p99 > minSlowP99Seconds && f.traffic.Requests >= minSignificantRate {
 		baseline := baselineP99(cs.history.farmPoints[f.name])
 		quantile := min(0.99, 1-minSlowRequests/(f.traffic.Requests*rateWindow.Seconds()))
 		if baseline > 0 && f.traffic.Wait(quantile).Seconds() > slowP99Factor*baseline {
 			all = append(all, warning(causeSlowFarm, name+" is slow", name+" was recently slow",
-				"p99 is "+formatLatency(p99)+", usually "+formatLatency(baseline)))
+				"p99 is "+FormatLatency(p99)+", usually "+FormatLatency(baseline)))
 		}
 	}
 	return all
@@ -458,7 +458,7 @@ func (c trackedCause) withErrorSources(f *farmStatus, failing []*memberStatus) t
 	for _, name := range slices.Sorted(maps.Keys(f.errorsByMember)) {
 		switch {
 		case name == "":
-		case len(c.Members) == maxNamedMembers:
+		case len(c.Members) == MaxNamedMembers:
 			c.More++
 		default:
 			c.Members, c.What = append(c.Members, human.Printable(name)), f.errorsByMember[name]
@@ -566,7 +566,7 @@ func (cs *clusterStatus) unavailableCause(key causeKey, lost []*memberStatus, pl
 	if i := slices.IndexFunc(lost, (*memberStatus).isCutOff); i >= 0 {
 		c.Remedy = lost[i].describeRemedy()
 	}
-	word := Stale.label()
+	word := Stale.Label()
 	if slices.ContainsFunc(lost, func(m *memberStatus) bool { return m.state() != Stale }) {
 		word = "unavailable"
 	}
@@ -578,7 +578,7 @@ func (cs *clusterStatus) unavailableCause(key causeKey, lost []*memberStatus, pl
 	phrases := map[State]string{
 		Down: "is down", Stale: "is silent", Out: "sends no statistics", Unreachable: "is unreachable",
 	}
-	name := shortenName(c.Members[0])
+	name := ShortenName(c.Members[0])
 	if lost[0].member.Replica().Addr != "" {
 		name = "an address of " + name
 	}
@@ -605,7 +605,7 @@ func (cs *clusterStatus) describeProblems(members []*memberStatus) string {
 	var words []string
 	for _, s := range allStates() {
 		if n[s] > 0 {
-			words = append(words, fmt.Sprintf("%d %s", n[s], s.label()))
+			words = append(words, fmt.Sprintf("%d %s", n[s], s.Label()))
 		}
 	}
 	return strings.Join(words, ", ")
@@ -624,13 +624,13 @@ func describeErrorRatio(share float64, farm string) string {
 	return "1 in " + human.Count(uint64(n)) + " requests to " + farm + " is failing"
 }
 
-func shortenName(name string) string { return tabular.Truncate(name, 48) }
+func ShortenName(name string) string { return tabular.Truncate(name, 48) }
 
-// subjectText names the cause's members, or else its farm.
-func (c Cause) subjectText() string {
+// SubjectText names the cause's members, or else its farm.
+func (c Cause) SubjectText() string {
 	var names []string
 	for _, name := range c.Members {
-		names = append(names, shortenName(name))
+		names = append(names, ShortenName(name))
 	}
 	text := strings.Join(names, ", ")
 	if c.More > 0 {

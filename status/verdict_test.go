@@ -10,11 +10,11 @@ import (
 	"backhand/gossip/node"
 )
 
-// verdictSummary formats a verdict's level, text and first cause.
-func verdictSummary(v View) string {
+// VerdictSummary formats a verdict's level, text and first cause.
+func VerdictSummary(v View) string {
 	text := fmt.Sprint(v.Verdict.Level, " ", v.Verdict.Text)
 	if c := v.Verdict.Causes; len(c) > 0 {
-		text += " | " + c[0].subjectText() + ": " + c[0].What
+		text += " | " + c[0].SubjectText() + ": " + c[0].What
 	}
 	return text
 }
@@ -24,77 +24,77 @@ func TestVerdict(t *testing.T) {
 	all := func(do func(name string)) { do("www1"); do("www2"); do("www3") }
 	for _, tt := range []struct {
 		name string
-		do   func(s *simCluster)
+		do   func(s *SimCluster)
 		want string
 	}{
-		{"healthy", func(*simCluster) {}, "0 " + healthyHeadline},
-		{"a draining member is not a problem", func(s *simCluster) { s.node("www2").State = node.Draining }, "0 " + healthyHeadline},
-		{"a member that left is not a problem", func(s *simCluster) { s.node("www2").State, s.silent["www2"] = node.Leaving, true }, "0 " + healthyHeadline},
-		{"a node dies", func(s *simCluster) { s.silent["www2"] = true }, "1 Visitors are served, but www2 is silent | www2: no beats received"},
-		{"an origin dies", func(s *simCluster) { s.setDown("www2", "refused") }, "1 Visitors are served, but www2 is down | www2: origin down: refused"},
+		{"healthy", func(*SimCluster) {}, "0 " + healthyHeadline},
+		{"a draining member is not a problem", func(s *SimCluster) { s.Node("www2").State = node.Draining }, "0 " + healthyHeadline},
+		{"a member that left is not a problem", func(s *SimCluster) { s.Node("www2").State, s.Silent["www2"] = node.Leaving, true }, "0 " + healthyHeadline},
+		{"a node dies", func(s *SimCluster) { s.Silent["www2"] = true }, "1 Visitors are served, but www2 is silent | www2: no beats received"},
+		{"an origin dies", func(s *SimCluster) { s.SetDown("www2", "refused") }, "1 Visitors are served, but www2 is down | www2: origin down: refused"},
 		{
-			"both", func(s *simCluster) { s.setDown("www2", "refused"); s.silent["www3"] = true },
+			"both", func(s *SimCluster) { s.SetDown("www2", "refused"); s.Silent["www3"] = true },
 			"1 Visitors are served, but 2 members of web are unavailable | www2, www3: 1 down, 1 silent",
 		},
-		{"all die", func(s *simCluster) { all(func(n string) { s.silent[n] = true }) }, "2 web is down | www1, www2, www3: no beats received"},
+		{"all die", func(s *SimCluster) { all(func(n string) { s.Silent[n] = true }) }, "2 web is down | www1, www2, www3: no beats received"},
 		{
-			"all drain", func(s *simCluster) { all(func(n string) { s.node(n).State = node.Draining }) },
+			"all drain", func(s *SimCluster) { all(func(n string) { s.Node(n).State = node.Draining }) },
 			"2 web is down | www1, www2, www3: accepts no new requests",
 		},
-		{"a route to an unknown farm", func(s *simCluster) { s.info.Routes[0].Farm = "wbe" }, "2 wbe is down | wbe: the farm has no members"},
-		{"a farm that is off has a fallback", func(s *simCluster) {
+		{"a route to an unknown farm", func(s *SimCluster) { s.Info.Routes[0].Farm = "wbe" }, "2 wbe is down | wbe: the farm has no members"},
+		{"a farm that is off has a fallback", func(s *SimCluster) {
 			s.farms = []node.FarmInfo{{Name: "web", Standing: node.Standing{Off: true, Why: "backup"}, Forwards: node.Forwards{Off: forwardTo("sorry")}}}
 		}, "1 Requests to web go to sorry | www1, www2, www3: its farm is off (backup)"},
-		{"a drained farm uses forward_off", func(s *simCluster) {
+		{"a drained farm uses forward_off", func(s *SimCluster) {
 			s.farms = []node.FarmInfo{{Name: "web", Forwards: node.Forwards{Off: forwardTo("sorry")}}}
-			all(func(n string) { s.node(n).State = node.Draining })
+			all(func(n string) { s.Node(n).State = node.Draining })
 		}, "1 Requests to web go to sorry | www1, www2, www3: accepts no new requests"},
-		{"a drained farm does not use forward_down", func(s *simCluster) {
+		{"a drained farm does not use forward_down", func(s *SimCluster) {
 			s.farms = []node.FarmInfo{{Name: "web", Forwards: node.Forwards{Down: forwardTo("sorry")}}}
-			all(func(n string) { s.node(n).State = node.Draining })
+			all(func(n string) { s.Node(n).State = node.Draining })
 		}, "2 web is down | www1, www2, www3: accepts no new requests"},
-		{"an origin returns errors", func(s *simCluster) {
-			s.setRates("www3", 20, 6)
-			s.setTraffic("lb", "web", 60, 6, usual).Blamed = "www3"
+		{"an origin returns errors", func(s *SimCluster) {
+			s.SetRates("www3", 20, 6)
+			s.SetTraffic("lb", "web", 60, 6, usual).Blamed = "www3"
 		}, "2 1 in 10 requests to web is failing | www3: returns 500"},
-		{"a few errors", func(s *simCluster) { s.setTraffic("lb", "web", 100, 0.2, usual).Blamed = "www1" }, "1 1 in 500 requests to web is failing | www1: returns 500"},
-		{"origin errors do not reach clients", func(s *simCluster) { s.setRates("www3", 20, 6) }, "1 Visitors are served, but www3 is failing | www3: fails requests"},
-		{"errors on another front from a physical that only it knows", func(s *simCluster) {
-			c := s.setTraffic("www1", "reports", 5, 5, usual)
+		{"a few errors", func(s *SimCluster) { s.SetTraffic("lb", "web", 100, 0.2, usual).Blamed = "www1" }, "1 1 in 500 requests to web is failing | www1: returns 500"},
+		{"origin errors do not reach clients", func(s *SimCluster) { s.SetRates("www3", 20, 6) }, "1 Visitors are served, but www3 is failing | www3: fails requests"},
+		{"errors on another front from a physical that only it knows", func(s *SimCluster) {
+			c := s.SetTraffic("www1", "reports", 5, 5, usual)
 			c.Blamed, c.Reason = "app01", "timeout"
 		}, "2 reports is down | app01: times out"},
-		{"traffic without errors on another front", func(s *simCluster) { s.setTraffic("www1", "reports", 5, 0, usual) }, "0 " + healthyHeadline},
-		{"a dead front is not reported as serving requests", func(s *simCluster) {
-			s.addNode("lb2")
-			s.advance(1).silent["lb2"] = true
+		{"traffic without errors on another front", func(s *SimCluster) { s.SetTraffic("www1", "reports", 5, 0, usual) }, "0 " + healthyHeadline},
+		{"a dead front is not reported as serving requests", func(s *SimCluster) {
+			s.AddNode("lb2")
+			s.Advance(1).Silent["lb2"] = true
 		}, "1 Visitors may be affected: the front lb2 is silent | lb2: no beats received"},
-		{"a surge", func(s *simCluster) { all(func(n string) { s.setRates(n, 72, 0) }) }, "1 Visitors are served, but web is near capacity | web: 90% busy"},
-		{"all hang", func(s *simCluster) {
-			all(func(n string) { s.setRates(n, 0, 0); s.node(n).Services[0].Average = 30 })
-			s.node("lb").Traffic = nil
+		{"a surge", func(s *SimCluster) { all(func(n string) { s.SetRates(n, 72, 0) }) }, "1 Visitors are served, but web is near capacity | web: 90% busy"},
+		{"all hang", func(s *SimCluster) {
+			all(func(n string) { s.SetRates(n, 0, 0); s.Node(n).Services[0].Average = 30 })
+			s.Node("lb").Traffic = nil
 		}, "2 Requests to web are hanging | www1, www2, www3: all slots are in use"},
 		{
-			"slow responses", func(s *simCluster) { s.setTraffic("lb", "web", 60, 0, time.Second) },
+			"slow responses", func(s *SimCluster) { s.SetTraffic("lb", "web", 60, 0, time.Second) },
 			"1 Visitors are served, but web is slow | web: p99 is 1.1 s, usually 50 ms",
 		},
 		{
-			"requests arrive but few complete", func(s *simCluster) { s.setTraffic("lb", "web", 2, 0, usual) },
+			"requests arrive but few complete", func(s *SimCluster) { s.SetTraffic("lb", "web", 2, 0, usual) },
 			"1 Visitors may be affected: unusually few requests are completing | : 2.0/s, usually 60/s: requests hang, or fewer arrive",
 		},
-		{"a deployment fails on another host", func(s *simCluster) {
-			s.info.Findings = []finding.Finding{{Kind: "deployment", Text: "a deployment failed on www2"}}
+		{"a deployment fails on another host", func(s *SimCluster) {
+			s.Info.Findings = []finding.Finding{{Kind: "deployment", Text: "a deployment failed on www2"}}
 		}, "1 Visitors are served, but a deployment has failed or is stuck | : a deployment failed on www2"},
-		{"a dead node has left DNS", func(s *simCluster) {
-			s.silent["www2"], s.info.Findings = true, []finding.Finding{{Kind: "dns_failover", Text: "www2 has left DNS"}}
+		{"a dead node has left DNS", func(s *SimCluster) {
+			s.Silent["www2"], s.Info.Findings = true, []finding.Finding{{Kind: "dns_failover", Text: "www2 has left DNS"}}
 		}, "1 Visitors are served, but www2 is silent | www2: no beats received"},
-		{"agent receives no beats", func(s *simCluster) {
-			s.info.Findings = []finding.Finding{{Kind: "alone", Text: "all fell silent: check its cable", Remedy: "check its cable"}}
+		{"agent receives no beats", func(s *SimCluster) {
+			s.Info.Findings = []finding.Finding{{Kind: "alone", Text: "all fell silent: check its cable", Remedy: "check its cable"}}
 		}, "1 Visitors may be affected: lb receives no beats | : all fell silent"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			s := newSimCluster(3).advance(150)
+			s := NewSimCluster(3).Advance(150)
 			tt.do(s)
-			if got := verdictSummary(s.advance(12).view()); got != tt.want {
+			if got := VerdictSummary(s.Advance(12).View()); got != tt.want {
 				t.Errorf("\n got %s\nwant %s", got, tt.want)
 			}
 		})
@@ -106,24 +106,24 @@ func TestQuickErrorsAreNotTheUsualLatency(t *testing.T) {
 		time.Second:     "0 " + healthyHeadline,
 		5 * time.Second: "1 Visitors are served, but web is slow",
 	} {
-		s := newSimCluster(3)
-		s.setTraffic("lb", "web", 60, 0, time.Second)
-		s.advance(150).setTraffic("lb", "web", 60, 20, 20*time.Millisecond) // only files succeed
-		s.advance(400).setTraffic("lb", "web", 60, 0, wait)
-		if got := verdictSummary(s.advance(60).view()); !strings.HasPrefix(got, want) {
+		s := NewSimCluster(3)
+		s.SetTraffic("lb", "web", 60, 0, time.Second)
+		s.Advance(150).SetTraffic("lb", "web", 60, 20, 20*time.Millisecond) // only files succeed
+		s.Advance(400).SetTraffic("lb", "web", 60, 0, wait)
+		if got := VerdictSummary(s.Advance(60).View()); !strings.HasPrefix(got, want) {
 			t.Errorf("responses take %v after the outage: got %q, want %q", wait, got, want)
 		}
 	}
 }
 
 func TestFarmThatServesWithoutMembersIsNoOutage(t *testing.T) {
-	s := newSimCluster(1).advance(5)
-	s.setDown("www1", "the health check timed out")
-	if got := verdictSummary(s.advance(20).view()); !strings.HasPrefix(got, "1 Requests to web succeed") {
+	s := NewSimCluster(1).Advance(5)
+	s.SetDown("www1", "the health check timed out")
+	if got := VerdictSummary(s.Advance(20).View()); !strings.HasPrefix(got, "1 Requests to web succeed") {
 		t.Errorf("while requests succeed: %s", got)
 	}
-	s.node("lb").Traffic = nil
-	if got := verdictSummary(s.advance(1).view()); !strings.HasPrefix(got, "2 web is down") {
+	s.Node("lb").Traffic = nil
+	if got := VerdictSummary(s.Advance(1).View()); !strings.HasPrefix(got, "2 web is down") {
 		t.Errorf("without requests: %s", got)
 	}
 }
@@ -132,77 +132,45 @@ func TestLearnedCapacityWarnsOnlyAboutWork(t *testing.T) {
 	for wait, want := range map[time.Duration]finding.Level{
 		time.Millisecond: finding.LevelWell, 200 * time.Millisecond: finding.LevelLook, 5 * time.Second: finding.LevelLook,
 	} {
-		s := newSimCluster(1)
-		s.setRates("www1", 72, 0)
-		s.node("www1").Services[0].Learned = true
-		s.setTraffic("lb", "web", 20, 0, wait)
-		if v := s.advance(12).view(); v.Verdict.Level != want {
-			t.Errorf("responses take %v: %s", wait, verdictSummary(v))
+		s := NewSimCluster(1)
+		s.SetRates("www1", 72, 0)
+		s.Node("www1").Services[0].Learned = true
+		s.SetTraffic("lb", "web", 20, 0, wait)
+		if v := s.Advance(12).View(); v.Verdict.Level != want {
+			t.Errorf("responses take %v: %s", wait, VerdictSummary(v))
 		}
 	}
 }
 
 func TestFadingErrorsAreListedOnce(t *testing.T) {
-	s := newSimCluster(3)
+	s := NewSimCluster(3)
 	for _, errors := range []float64{30, 0.2, 0} {
-		s.setTraffic("lb", "web", 60, errors, time.Millisecond)
-		s.advance(3)
+		s.SetTraffic("lb", "web", 60, errors, time.Millisecond)
+		s.Advance(3)
 	}
-	if c := s.view().Verdict.Causes; len(c) != 1 || c[0].Level != finding.LevelErrors {
+	if c := s.View().Verdict.Causes; len(c) != 1 || c[0].Level != finding.LevelErrors {
 		t.Errorf("got the causes %+v", c)
 	}
 }
 
 func TestHangingPagesCountByTheirShare(t *testing.T) {
-	s := newSimCluster(3).advance(5)
+	s := NewSimCluster(3).Advance(5)
 	for pages, want := range map[uint32]finding.Level{5: finding.LevelWell, 7: finding.LevelErrors} {
-		s.setTraffic("lb", "web", 60, 0, time.Millisecond).Hanging = pages
-		if v := s.view(); v.Verdict.Level != want || !v.ErrorFree.IsZero() {
-			t.Errorf("%d pages: %s, no errors since %v", pages, verdictSummary(v), v.ErrorFree)
+		s.SetTraffic("lb", "web", 60, 0, time.Millisecond).Hanging = pages
+		if v := s.View(); v.Verdict.Level != want || !v.ErrorFree.IsZero() {
+			t.Errorf("%d pages: %s, no errors since %v", pages, VerdictSummary(v), v.ErrorFree)
 		}
 	}
 }
 
-func TestVerdictRisesAtOnceAndClearsAfterHold(t *testing.T) {
-	s := newSimCluster(3).advance(5)
-	s.setTraffic("lb", "web", 60, 30, time.Millisecond)
-	if v := s.view(); v.Verdict.Level != finding.LevelErrors || !v.ErrorFree.IsZero() {
-		t.Errorf("before the next sample: got %s, want LevelErrors", verdictSummary(v))
-	}
-	began := s.advance(1).now
-	s.advance(19).setTraffic("lb", "web", 60, 0, time.Millisecond)
-	if v := s.advance(30).view(); !strings.HasPrefix(verdictSummary(v), "2 Visitors are served, but requests to web failed recently") || !v.Verdict.Since.Equal(began) {
-		t.Errorf("%s, since %v", verdictSummary(v), v.Verdict.Since)
-	}
-	v := s.advance(1).view()
-	if verdictSummary(v) != "0 "+healthyHeadline || fmt.Sprint(v.History) != "[2 2 2 0 0 0]" || v.ErrorFree.Sub(began) != 19*time.Second {
-		t.Errorf("%s, history %v, no errors since %v", verdictSummary(v), v.History, v.ErrorFree)
-	}
-	if e := v.Events; len(e) != 1 || e[0].State != eventStateErrors || e[0].durationText(s.now) != "for 20 s" {
-		t.Errorf("events: %+v", e)
-	}
-}
-
 func TestNewErrorsAreNotDatedFromEarlierOnes(t *testing.T) {
-	s := newSimCluster(3).advance(5)
-	s.setTraffic("lb", "web", 60, 30, time.Millisecond)
-	s.advance(5).setTraffic("lb", "web", 60, 0, time.Millisecond)
-	s.advance(20).setTraffic("lb", "web", 60, 30, time.Millisecond)
-	began := s.advance(1).now
-	if c := s.advance(3).view().Verdict.Causes; len(c) != 1 || !c[0].Since.Equal(began) {
+	s := NewSimCluster(3).Advance(5)
+	s.SetTraffic("lb", "web", 60, 30, time.Millisecond)
+	s.Advance(5).SetTraffic("lb", "web", 60, 0, time.Millisecond)
+	s.Advance(20).SetTraffic("lb", "web", 60, 30, time.Millisecond)
+	began := s.Advance(1).Now
+	if c := s.Advance(3).View().Verdict.Causes; len(c) != 1 || !c[0].Since.Equal(began) {
 		t.Errorf("got the causes %+v, want one since %v", c, began)
-	}
-}
-
-func TestPausedAgentReportsNoMemberFailures(t *testing.T) {
-	s := newSimCluster(3).advance(5)
-	s.now = s.now.Add(30 * time.Second)
-	s.info.History.recordSample(s.snapshot, &s.info, s.now)
-	if v := s.view(); v.Verdict.Text != "Visitors may be affected: lb has outdated data" || len(v.Verdict.Causes) != 1 || !strings.Contains(string(render(t, v, "")), `class="page old"`) {
-		t.Errorf("%+v", v.Verdict)
-	}
-	if v := s.advance(1).view(); verdictSummary(v) != "0 "+healthyHeadline || len(v.Events) > 0 || fmt.Sprint(v.History) != "[0 -1 -1 0]" {
-		t.Errorf("%s, %v, %v", verdictSummary(v), v.Events, v.History)
 	}
 }
 
@@ -217,19 +185,19 @@ func TestSpareMembers(t *testing.T) {
 		{"half load cannot spare half the members", []float64{4, 4, 4, 4}, 0.5, 1},
 		{"assumes that the largest member fails", []float64{4, 4, 32}, 0.25, 0},
 	} {
-		s := newSimCluster(len(tt.slots))
-		for i, n := range s.nodes[1:] {
+		s := NewSimCluster(len(tt.slots))
+		for i, n := range s.Nodes[1:] {
 			n.Services[0].Slots = tt.slots[i]
-			s.setRates(n.Name, tt.busy*tt.slots[i]*20, 0)
+			s.SetRates(n.Name, tt.busy*tt.slots[i]*20, 0)
 		}
-		v := s.advance(1).view()
+		v := s.Advance(1).View()
 		if f := v.AllFarms[0]; *f.Spare != tt.want || *f.Busy != tt.busy || (len(v.Outlook) > 0) != (tt.want == 0) {
 			t.Errorf("%s: got %d spare members at busy %v, outlook %v; want %d", tt.name, *f.Spare, *f.Busy, v.Outlook, tt.want)
 		}
 	}
-	s := newSimCluster(2)
-	s.physicals = append(s.physicals, physical("web", "app01", "http://h/"))
-	if f := s.advance(1).view().AllFarms[0]; f.Spare != nil || f.Busy != nil || f.CanServe != 3 {
+	s := NewSimCluster(2)
+	s.Physicals = append(s.Physicals, Physical("web", "app01", "http://h/"))
+	if f := s.Advance(1).View().AllFarms[0]; f.Spare != nil || f.Busy != nil || f.CanServe != 3 {
 		t.Errorf("with a member of unknown capacity: %+v", f)
 	}
 }
@@ -244,10 +212,10 @@ func TestRemedyDoesNotDependOnWording(t *testing.T) {
 }
 
 func TestErrorsThatDipAreNotReportedAsEnded(t *testing.T) {
-	s := newSimCluster(3).advance(5)
-	s.setTraffic("lb", "web", 100, 2, time.Millisecond)
-	s.advance(5).setTraffic("lb", "web", 100, 0.5, time.Millisecond)
-	v := s.advance(5).view().Verdict
+	s := NewSimCluster(3).Advance(5)
+	s.SetTraffic("lb", "web", 100, 2, time.Millisecond)
+	s.Advance(5).SetTraffic("lb", "web", 100, 0.5, time.Millisecond)
+	v := s.Advance(5).View().Verdict
 	if v.Level != finding.LevelErrors || !strings.Contains(v.Text, "failing") || len(v.Causes) != 1 || !v.Causes[0].Until.IsZero() {
 		t.Errorf("got %+v, want one ongoing cause", v)
 	}
@@ -259,22 +227,22 @@ func TestFaultThatContinuesIsNotAlsoReportedAsEnded(t *testing.T) {
 		causeKey: causeKey{causeFailingMembers, "web"},
 	}
 	ended := ongoing
-	ended.kind, ended.Until = causeFailedRequests, now
-	cs := &clusterStatus{now: now, info: &Info{}, history: &History{}}
+	ended.kind, ended.Until = causeFailedRequests, Now
+	cs := &clusterStatus{now: Now, info: &Info{}, history: &History{}}
 	if v := cs.verdict([]trackedCause{ongoing, ended}); len(v.Causes) != 1 || !v.Causes[0].Until.IsZero() {
 		t.Errorf("got %+v, want one ongoing cause", v.Causes)
 	}
 }
 
 func TestFewSlowRequestsOnAQuietSiteAreNoWarning(t *testing.T) {
-	s := newSimCluster(3)
-	s.setTraffic("lb", "web", 10, 0, 50*time.Millisecond)
-	s.advance(150).setTraffic("lb", "web", 10, 0, 50*time.Millisecond).Waits[node.WaitBucket(time.Second)] = 3
-	if v := s.advance(2).view().Verdict; v.Level != finding.LevelWell {
+	s := NewSimCluster(3)
+	s.SetTraffic("lb", "web", 10, 0, 50*time.Millisecond)
+	s.Advance(150).SetTraffic("lb", "web", 10, 0, 50*time.Millisecond).Waits[node.WaitBucket(time.Second)] = 3
+	if v := s.Advance(2).View().Verdict; v.Level != finding.LevelWell {
 		t.Errorf("3 slow requests: got %+v", v)
 	}
-	s.node("lb").Traffic[0].Waits[node.WaitBucket(time.Second)] = 10
-	if v := s.advance(2).view().Verdict; !strings.Contains(v.Text, "slow") {
+	s.Node("lb").Traffic[0].Waits[node.WaitBucket(time.Second)] = 10
+	if v := s.Advance(2).View().Verdict; !strings.Contains(v.Text, "slow") {
 		t.Errorf("10 slow requests: got %+v", v)
 	}
 }

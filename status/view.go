@@ -112,8 +112,7 @@ const MaxRows = 5000
 // Values of K above which, in simulations, balancing by announced load is worse than random choice:
 // first for a chain that sorts a few random members, then even for the better of two.
 const (
-	herdingThreshold       = 5
-	severeHerdingThreshold = 20
+	herdingThreshold = 5
 )
 
 // NewView builds the view of a snapshot at the time now. It has no side effects.
@@ -122,7 +121,7 @@ func NewView(s *node.Snapshot, info Info, now time.Time) View {
 		Cluster: human.Printable(info.Cluster), Note: human.Printable(info.Note), Agent: newAgent(info, now), Viewer: human.Printable(info.Viewer),
 		Now: now.Round(0), Snapshot: max(0, now.Sub(s.Taken)).Seconds(), Warnings: sanitizeAll(info.Warnings),
 		Findings: newFindings(info, now), Faults: info.Faults, Keys: newKeyUsage(s, info.Keys, now).view(),
-		Requests: info.Requests, Beats: newBeats(info.Beats), HighWater: finiteOrZero(s.HighWater), Nodes: len(s.Nodes),
+		Requests: info.Requests, Beats: newBeats(info.Beats), HighWater: FiniteOrZero(s.HighWater), Nodes: len(s.Nodes),
 	}
 	v.Certificates = newCertificates(info.Certificates)
 	if s.Others != nil {
@@ -199,31 +198,20 @@ func requestsPerBeat(f *node.Farm, now time.Time) (k float64, ok bool) {
 	for _, m := range f.Members {
 		// Untrusted nodes do not report arrivals.
 		if m.Node != nil && !m.Node.Untrusted && !m.IsSilent(now) {
-			sum += finiteOrZero(m.Service.Arrivals) * m.Node.Interval.Seconds()
+			sum += FiniteOrZero(m.Service.Arrivals) * m.Node.Interval.Seconds()
 			nodes++
 		}
 	}
 	if nodes == 0 {
 		return 0, false
 	}
-	return finiteOrZero(sum / float64(nodes)), true
+	return FiniteOrZero(sum / float64(nodes)), true
 }
 
 func herdingWarning(r RouteView) string {
 	return fmt.Sprintf("route %s: the chain sorts by load metrics that all nodes share, and each "+
 		"member gets about %s requests between beats (this should stay below %d), so requests "+
-		"pile up on the same few members; use \"auto\" as its chain", strconv.Quote(r.Name), formatDecimal(*r.K), herdingThreshold)
-}
-
-// herdingClass returns the CSS class for the route's herding risk, or "" if there is none.
-func (r RouteView) herdingClass() string {
-	switch {
-	case !r.Herds:
-		return ""
-	case *r.K > severeHerdingThreshold:
-		return "herd much"
-	}
-	return "herd"
+		"pile up on the same few members; use \"auto\" as its chain", strconv.Quote(r.Name), FormatDecimal(*r.K), herdingThreshold)
 }
 
 // hexHash formats a configuration hash for display.

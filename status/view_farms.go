@@ -2,12 +2,10 @@ package status
 
 import (
 	"slices"
-	"strconv"
 	"time"
 
 	"backhand/gossip/node"
 	"backhand/gossip/text/human"
-	"backhand/gossip/text/tabular"
 )
 
 // FarmView is the administrative status of a farm. Only farms that have physicals, fallbacks or an
@@ -63,46 +61,4 @@ func countCandidates(f *node.Farm) int {
 		return 0
 	}
 	return len(f.Candidates) + f.Others.Candidates
-}
-
-func (v FarmView) forwardOffText() string {
-	if v.Forwards == nil {
-		return tabular.Missing
-	}
-	return orMissing(v.Forwards.Off)
-}
-
-func (v FarmView) forwardDownText() string {
-	if v.Forwards == nil {
-		return tabular.Missing
-	}
-	return orMissing(v.Forwards.Down)
-}
-
-func (v *View) farmTable() tabular.Table {
-	g := tabular.Table{Columns: []tabular.Column{
-		{Title: "FARM"},
-		{Title: "STATE"},
-		{Title: "CANDIDATES", AlignRight: true, DropPriority: 1},
-		{Title: "FORWARD IF OFF", DropPriority: 3},
-		{Title: "FORWARD IF DOWN", DropPriority: 2},
-		{Title: "REASON", IsSentence: true},
-	}}
-	for _, f := range v.Farms {
-		g.AddRow(f.Name, string(f.State), strconv.Itoa(f.Candidates)+" of "+strconv.Itoa(f.Members),
-			f.forwardOffText(), f.forwardDownText(), f.Why)
-	}
-	return g
-}
-
-// farmLabel returns the route's farm, with its state unless it is up: "reports (off)". For a
-// split, it returns the shares.
-func (r RouteView) farmLabel() string {
-	if r.Split != nil {
-		return r.Split.label()
-	}
-	if r.FarmState == "" {
-		return r.Farm
-	}
-	return r.Farm + " (" + string(r.FarmState) + ")"
 }

@@ -2,11 +2,8 @@ package status
 
 import (
 	"cmp"
-	"maps"
 	"net/netip"
-	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"backhand/gossip/node"
@@ -155,7 +152,7 @@ func (e memberEntry) newRow(now time.Time) Row {
 	}
 	r.fillNode(m.Node, age)
 	if m.Farm != "" {
-		r.Service, r.Weight = newService(m.Service), finiteOrZero(m.Service.Weight)
+		r.Service, r.Weight = newService(m.Service), FiniteOrZero(m.Service.Weight)
 	}
 	return r
 }
@@ -185,10 +182,10 @@ func (r *Row) fillNode(n *node.Node, age time.Duration) {
 func newHost(n *node.Node, age time.Duration) *Host {
 	return &Host{
 		Age: age.Seconds(), Interval: n.Interval.Seconds(), ConfigHash: hexHash(n.ConfigHash),
-		CPUs: n.Stats.CPUs, Speed: finiteOrZero(n.Stats.Speed), Load: finiteOrZero(n.Stats.Load1),
-		CPUIdle: finiteOrZero(n.Stats.CPUIdle), Pressure: finiteOrZero(n.Stats.Pressure),
+		CPUs: n.Stats.CPUs, Speed: FiniteOrZero(n.Stats.Speed), Load: FiniteOrZero(n.Stats.Load1),
+		CPUIdle: FiniteOrZero(n.Stats.CPUIdle), Pressure: FiniteOrZero(n.Stats.Pressure),
 		MemTotal: n.Stats.MemTotal, MemAvailable: n.Stats.MemAvailable,
-		SendLate: n.Stats.SendLate.Seconds(), Dispatched: finiteOrZero(n.Stats.Dispatched), DiskFull: n.DiskFull,
+		SendLate: n.Stats.SendLate.Seconds(), Dispatched: FiniteOrZero(n.Stats.Dispatched), DiskFull: n.DiskFull,
 	}
 }
 
@@ -206,33 +203,12 @@ func newLabels(list []node.Label) map[string]string {
 
 func newService(s *node.Service) *Service {
 	return &Service{
-		Ready: s.Ready, Learned: s.Learned, Slots: finiteOrZero(s.Slots), Mu: finiteOrZero(s.Mu),
-		Workers: s.Workers, Idle: max(0, s.Workers-s.Busy), InFlight: s.InFlight, Average: finiteOrZero(s.Average),
-		Arrivals: finiteOrZero(s.Arrivals), Completions: finiteOrZero(s.Completions),
-		Errors: finiteOrZero(s.Errors), Refusals: finiteOrZero(s.Refusals),
+		Ready: s.Ready, Learned: s.Learned, Slots: FiniteOrZero(s.Slots), Mu: FiniteOrZero(s.Mu),
+		Workers: s.Workers, Idle: max(0, s.Workers-s.Busy), InFlight: s.InFlight, Average: FiniteOrZero(s.Average),
+		Arrivals: FiniteOrZero(s.Arrivals), Completions: FiniteOrZero(s.Completions),
+		Errors: FiniteOrZero(s.Errors), Refusals: FiniteOrZero(s.Refusals),
 		Served: s.Served, ServeTime: s.ServeTime.Seconds(),
 	}
-}
-
-// versionLabel returns the version of the member's application, as set by 'backhand deploy'.
-func (r Row) versionLabel() string { return cmp.Or(r.Labels["version."+r.Farm], r.Labels["version"]) }
-
-// zoneAndLabelsCell returns text such as "zone north, weight 2, gpu, rack=r1", or "".
-func (r Row) zoneAndLabelsCell() string {
-	var words []string
-	if r.Zone != "" {
-		words = append(words, "zone "+r.Zone)
-	}
-	if r.Weight != 0 && r.Weight != 1 {
-		words = append(words, "weight "+formatStatValue(r.Weight))
-	}
-	for _, key := range slices.Sorted(maps.Keys(r.Labels)) {
-		if v := r.Labels[key]; v != "" {
-			key += "=" + v
-		}
-		words = append(words, key)
-	}
-	return strings.Join(words, ", ")
 }
 
 // formatNodeAddress returns "" for an invalid address, which a pure load balancer may announce. The

@@ -73,7 +73,7 @@ func (cs *clusterStatus) fillView(v *View) {
 
 func (f *farmStatus) newFarmFigures(points []historyPoint) FarmFigures {
 	out := FarmFigures{
-		Name: human.Printable(f.name), Label: labelSites(f.sites, ""), Rate: f.traffic.Requests, Errors: f.traffic.Errors,
+		Name: human.Printable(f.name), Label: LabelSites(f.sites, ""), Rate: f.traffic.Requests, Errors: f.traffic.Errors,
 		P50: f.traffic.Wait(0.5).Seconds(), P99: f.traffic.Wait(0.99).Seconds(),
 		Members: f.memberCount(), CanServe: f.availableMembers, Busy: f.utilization, Spare: f.spareMembers,
 		Series: Series{
@@ -130,24 +130,9 @@ func (cs *clusterStatus) riskFindings() []finding.Finding {
 		case hang != "", f.diagnosis.code == diagnosisShared: // more members would not help
 		case f.utilization != nil && *f.spareMembers == 0 && (f.availableMembers > 1 || *f.utilization > warningUtilization):
 			add(finding.Spare, finding.LevelLook, fmt.Sprintf("%s is %s busy and cannot afford to lose its largest member",
-				f.name, formatPercent(*f.utilization)),
+				f.name, FormatPercent(*f.utilization)),
 				"add a member, or raise capacity if the members can handle more concurrent requests")
 		}
 	}
 	return out
-}
-
-// spareCapacityText describes how many members the farm could lose.
-func (f FarmFigures) spareCapacityText() string {
-	switch {
-	case f.Members == 0 && f.Rate > f.Errors:
-		return "Members are known only to other load balancers"
-	case f.CanServe == 0:
-		return "No member available"
-	case f.Spare == nil:
-		return "Spare capacity unknown"
-	case *f.Spare == 0:
-		return "No spare member"
-	}
-	return human.Plural(*f.Spare, "spare member")
 }

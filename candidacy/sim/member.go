@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"time"
 
+	"backhand/gossip/admit"
 	"backhand/gossip/node"
 )
 
@@ -16,7 +17,7 @@ type member struct {
 	id               node.ID
 	name             string
 	origin           origin
-	meter            *node.Meter
+	meter            *admit.Meter
 	slots            float64
 	baseSpeed        float64 // without antagonist or failures
 	antagonistActive bool
@@ -37,7 +38,7 @@ func newMember(i int32, s *Scenario, speed float64) *member {
 	return &member{
 		name: fmt.Sprintf("member%06d", i), baseSpeed: speed, slowdownFactor: 1, slots: float64(s.Members.Slots),
 		origin: origin{slots: s.Members.Slots, fifo: s.Members.FIFO, speed: speed},
-		meter:  node.NewMeter(float64(s.Members.Slots), startTime()),
+		meter:  admit.NewMeter(float64(s.Members.Slots), startTime()),
 	}
 }
 
@@ -45,7 +46,7 @@ func newMember(i int32, s *Scenario, speed float64) *member {
 // their members know the true capacity and have no overload protection.
 func (sim *simulation) configureAgents() {
 	s := &sim.scenario.Members
-	options := node.MeterOptions{
+	options := admit.MeterOptions{
 		Slots: cmp.Or(s.capacity, float64(s.numCPUs())), Learn: s.capacity == 0, Protect: true,
 	}
 	for _, m := range sim.members {
@@ -73,7 +74,7 @@ func (sim *simulation) receiveRequest(r *request) {
 		sim.respond(r, outcomeConnectFailed)
 		return
 	}
-	job := node.Job{Limit: math.Inf(1)}
+	job := admit.Job{Limit: math.Inf(1)}
 	if r.hasLimit {
 		job.Limit = r.limit
 	}

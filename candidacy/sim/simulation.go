@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"backhand/gossip/admit"
 	"backhand/gossip/node"
 )
 
@@ -80,7 +81,7 @@ type request struct {
 	load               node.Load // as reported in the response
 	inFlightAtArrival  int       // at the origin
 	inFlightAtResponse int       // at the origin, excluding this request
-	metered            node.Metered
+	metered            admit.Metered
 }
 
 // outcome is the result of an attempt.

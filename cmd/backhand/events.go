@@ -10,6 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"backhand/status"
+	"backhand/status/term"
 )
 
 // defaultEventCount is the number of events that are listed without --since.
@@ -128,7 +129,7 @@ func (p *eventPrinter) printChanges(events []status.Event, now time.Time, samePr
 			err = json.NewEncoder(p.w).Encode(e)
 		default:
 			e.At = e.At.In(now.Location()) // stored events may be from another zone
-			_, err = fmt.Fprintln(p.w, e.Line(now))
+			_, err = fmt.Fprintln(p.w, term.EventLine(e, now))
 		}
 	}
 	return err

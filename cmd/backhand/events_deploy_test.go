@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"backhand/status"
+	"backhand/status/term"
 )
 
 func TestDeploymentIsOneLinePerHost(t *testing.T) {
@@ -49,7 +50,7 @@ func TestDeploymentIsOneLinePerHost(t *testing.T) {
 		farmStep(49, "wiki", stepInPlace),
 		farmStep(50, "web", "release v4 is good"),
 	}) {
-		got.WriteString(e.Line(at(50))[len("2026-01-02 03:04:"):] + "\n")
+		got.WriteString(term.EventLine(e, at(50))[len("2026-01-02 03:04:"):] + "\n")
 	}
 	const want = `01  www1 deploy v2 (for 8 s): back in service, by root
 12  www2 deploy v2: failed, by root

@@ -11,6 +11,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"backhand/status"
+	"backhand/status/term"
 )
 
 func statusCommand() *cli.Command {
@@ -36,11 +37,11 @@ func statusCommand() *cli.Command {
 			case c.Bool("json"):
 				return statusViewer{show: func(v status.View) error { return printJSON(w, v) }}.run(c, watch)
 			case !watch:
-				return statusViewer{show: func(v status.View) error { return v.WriteTable(w, statusWidth(terminalWidth(w), wide)) }}.run(c, false)
+				return statusViewer{show: func(v status.View) error { return term.WriteTable(v, w, statusWidth(terminalWidth(w), wide)) }}.run(c, false)
 			case supportsEscapeCodes(w):
 				return newScreenViewer(w).run(c, true)
 			}
-			return statusViewer{show: func(v status.View) error { return v.WriteWatch(w, statusWidth(terminalWidth(w), wide), 0) }}.run(c, true)
+			return statusViewer{show: func(v status.View) error { return term.WriteWatch(v, w, statusWidth(terminalWidth(w), wide), 0) }}.run(c, true)
 		}),
 	}
 }
@@ -122,7 +123,7 @@ func newScreenViewer(w io.Writer) statusViewer {
 		show: func(v status.View) error {
 			b := bytes.NewBufferString(wipe) // a single write avoids flicker
 			width, height := terminalSize(w)
-			if err := v.WriteWatch(b, width, height); err != nil {
+			if err := term.WriteWatch(v, b, width, height); err != nil {
 				return err
 			}
 			_, err := b.WriteTo(w)

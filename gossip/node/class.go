@@ -60,7 +60,7 @@ func splitClassPath(path string) (dir, ext string) {
 // classHistory holds this agent's results for one class at one member. Concurrent updates may be
 // lost, which does no harm.
 type classHistory struct {
-	health    outlierDetector
+	health    OutlierDetector
 	rejection rejectionEvidence
 	failures  failureScore
 	quick     outlierTest
@@ -117,7 +117,7 @@ type Sample struct {
 // Record adds a finished request to the member's history. The time and a bad result of a pinned
 // request may be particular to its client, and do not count in balancing.
 func (l *Live) Record(now time.Time, s Sample) {
-	l.health.add(s.Result, s.Pinned)
+	l.health.Add(s.Result, s.Pinned)
 	if n := l.failed.Load(); (s.Result == Completed || s.Result == Rejected) && l.failedAtLastSuccess.Load() != n {
 		l.failedAtLastSuccess.Store(n)
 	}
@@ -197,7 +197,7 @@ func (l *Live) addRejectionEvidence(h *classHistory, c Class, s *Sample) {
 	} else if farm := l.farm.Load(); farm != nil {
 		bad := farm.bad[c].Add(1)
 		if s.Result == Rejected && !s.Pinned {
-			h.rejection.addRejection(s.Status, farm.sent[c].Load(), bad, h.health.rejected.isOutlier())
+			h.rejection.addRejection(s.Status, farm.sent[c].Load(), bad, h.health.rejected.IsOutlier())
 		}
 	}
 }
@@ -207,7 +207,7 @@ const timeResolution = time.Millisecond
 
 func (h *classHistory) add(now time.Time, s *Sample, isEvidence bool) {
 	if isEvidence {
-		h.health.add(s.Result, false)
+		h.health.Add(s.Result, false)
 	}
 	if s.Result == Completed {
 		h.badRun.Store(0)
@@ -215,7 +215,7 @@ func (h *classHistory) add(now time.Time, s *Sample, isEvidence bool) {
 	}
 	h.badRun.Add(1)
 	h.lastBadAt.Store(Nanos(now))
-	if s.Method != "" && h.health.isOutlier() {
+	if s.Method != "" && h.health.IsOutlier() {
 		dir, ext := splitClassPath(s.Path)
 		label := human.Printable(fmt.Sprintf("%.10s %.60s/%.30s*%s", s.Method, s.Host, strings.TrimPrefix(dir, "/"), ext))
 		h.label.Store(&label)

@@ -1,7 +1,7 @@
 // Package node describes cluster members, and measures and judges them. It does no I/O and imports
 // only the standard library, so every other package can use it.
 //
-// A [Meter] measures the local web server, learns its capacity and limits it in an overload. [Live]
+// A [admit.Meter] measures the local web server, learns its capacity and limits it in an overload. [Live]
 // records this agent's requests to a member, and [NewSnapshot] compares the members of each farm.
 //
 // # Terms

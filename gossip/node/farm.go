@@ -34,7 +34,7 @@ type Farm struct {
 	Prepared map[any]any
 
 	maxLongPolls int64     // how many lingering requests of a member count as long polls
-	mix          StatusMix // of the median member
+	Mix          StatusMix // of the median member
 	capacity     float64   // of the live candidates
 	doubted      []*Member // see Doubted
 	clients      clientCount

@@ -4,6 +4,7 @@ import (
 	"math"
 	"testing"
 	"time"
+
 )
 
 func TestFarmAggregatesAnnouncements(t *testing.T) {

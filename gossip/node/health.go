@@ -210,7 +210,7 @@ func (f *Farm) assessDemotions(m *Member, classes *[numClasses]classHistory, com
 			continue
 		}
 		fault := FaultErrors
-		if mix := h.health.statusMix(); mix.Rejected > mix.Failed {
+		if mix := h.health.StatusMix(); mix.Rejected > mix.Failed {
 			fault = FaultRejections
 		}
 		past.demotedClasses |= 1 << c
@@ -222,7 +222,7 @@ func (f *Farm) assessDemotions(m *Member, classes *[numClasses]classHistory, com
 
 // keepsFailing reports whether the member is demoted for class c, and not just by chance.
 func (m *Member) keepsFailing(c Class, h *classHistory) bool {
-	own, all := h.health.statusMix(), m.StatusMix()
+	own, all := h.health.StatusMix(), m.StatusMix()
 	return m.ratings != nil && m.ratings[c].Failing &&
 		(max(own.Failed+own.Rejected, all.Failed+all.Rejected) > minDemotionShare || c == allPages)
 }

@@ -174,3 +174,7 @@ func TestDied(t *testing.T) {
 		}
 	}
 }
+
+func at(seconds float64) time.Time {
+	return start().Add(time.Duration(seconds * float64(time.Second)))
+}

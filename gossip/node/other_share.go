@@ -97,7 +97,7 @@ var noHistory classHistory // never written
 
 // isWorseThan reports whether requests fail, are rejected, hang or are slow here, unlike in other.
 func (h *classHistory) isWorseThan(other *classHistory, now time.Time) bool {
-	mix, otherMix := h.health.statusMix(), other.health.statusMix()
+	mix, otherMix := h.health.StatusMix(), other.health.StatusMix()
 	hungAt := h.failures.overdueAt.Load()
 	return isFarAbove(mix.Failed, otherMix.Failed) || isFarAbove(mix.Rejected, otherMix.Rejected) ||
 		(hungAt > other.failures.overdueAt.Load() && Nanos(now)-hungAt < int64(maxProbeInterval)) ||

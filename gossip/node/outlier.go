@@ -59,7 +59,7 @@ func (t *outlierTest) add(bad bool) {
 	t.state.Store(packFloats(share, evidence))
 }
 
-// setBaseline sets the farm's share of bad results, and drops evidence that no longer stands out.
+// SetBaseline sets the farm's share of bad results, and drops evidence that no longer stands out.
 func (t *outlierTest) setBaseline(baseline float64) {
 	t.baseline.Store(math.Float64bits(baseline))
 	share, evidence := unpackFloats(t.state.Load())
@@ -68,36 +68,36 @@ func (t *outlierTest) setBaseline(baseline float64) {
 	}
 }
 
-func (t *outlierTest) isOutlier() bool {
+func (t *outlierTest) IsOutlier() bool {
 	_, evidence := unpackFloats(t.state.Load())
 	return evidence >= evidenceThreshold
 }
 
 // standsOut reports whether the difference from the farm is both certain and large.
 func (t *outlierTest) standsOut() bool {
-	return t.isOutlier() && isFarAbove(t.badShare(), t.baselineShare())
+	return t.IsOutlier() && isFarAbove(t.badShare(), t.baselineShare())
 }
 
-// outlierDetector compares a member's results with its farm's.
-type outlierDetector struct{ failed, rejected outlierTest }
+// OutlierDetector compares a member's results with its farm's.
+type OutlierDetector struct{ Failed, rejected outlierTest }
 
-// add counts a result. A pinned request could not have gone to another member, so its bad result
+// Add counts a result. A pinned request could not have gone to another member, so its bad result
 // may be particular to its client and does not count.
-func (h *outlierDetector) add(r Result, pinned bool) {
+func (h *OutlierDetector) Add(r Result, pinned bool) {
 	if r == Completed || (r != GaveUp && !pinned) {
-		h.failed.add(r == Failed)
+		h.Failed.add(r == Failed)
 		h.rejected.add(r == Rejected)
 	}
 }
 
-func (h *outlierDetector) statusMix() StatusMix {
-	return StatusMix{h.failed.badShare(), h.rejected.badShare()}
+func (h *OutlierDetector) StatusMix() StatusMix {
+	return StatusMix{h.Failed.badShare(), h.rejected.badShare()}
 }
 
-func (h *outlierDetector) isOutlier() bool { return h.failed.isOutlier() || h.rejected.isOutlier() }
+func (h *OutlierDetector) IsOutlier() bool { return h.Failed.IsOutlier() || h.rejected.IsOutlier() }
 
-func (h *outlierDetector) setBaseline(baseline StatusMix) {
-	h.failed.setBaseline(baseline.Failed)
+func (h *OutlierDetector) SetBaseline(baseline StatusMix) {
+	h.Failed.setBaseline(baseline.Failed)
 	h.rejected.setBaseline(baseline.Rejected)
 }
 
@@ -105,7 +105,7 @@ func (h *outlierDetector) setBaseline(baseline StatusMix) {
 // last success, and all of them while the rest of the farm fails too.
 func (l *Live) RecentErrors(now time.Time, window time.Duration) int {
 	n := int(l.failed.Load() - l.failedAtLastSuccess.Load())
-	if n <= 0 || l.health.failed.baselineShare() > 2*minBaselineShare {
+	if n <= 0 || l.health.Failed.baselineShare() > 2*minBaselineShare {
 		return 0
 	}
 	return min(n, l.Pending(now, window))
@@ -116,7 +116,7 @@ func (m *Member) StatusMix() StatusMix {
 	if m.Detailed() {
 		return m.Service.Mix
 	}
-	return m.Live.health.statusMix()
+	return m.Live.health.StatusMix()
 }
 
 // isFarAbove reports whether a share of bad results stands out from the farm's.

@@ -111,7 +111,7 @@ type classMember struct {
 func (f *Farm) compareMembers(members []*Member, now time.Time) {
 	h := f.history
 	seconds := max(now.Sub(h.comparedAt), 0).Seconds()
-	h.comparedAt, f.mix = now, medianMix(members, (*Member).StatusMix)
+	h.comparedAt, f.Mix = now, medianMix(members, (*Member).StatusMix)
 	for _, m := range members {
 		f.capacity += m.Capacity()
 	}
@@ -121,7 +121,7 @@ func (f *Farm) compareMembers(members []*Member, now time.Time) {
 	keepPages := keep(float64(h.sent[allPages].Load()-h.sentBefore[allPages]), relativeTimeRounds)
 	for _, m := range members {
 		m.Live.times.decay(keepPages)
-		m.Live.health.setBaseline(f.mix)
+		m.Live.health.SetBaseline(f.Mix)
 		for c := Class(0); m.reportedSlowness(f) > slowTolerance && c < allPages; c++ {
 			f.setSlowness(m, c, m.reportedSlowness(f))
 		}
@@ -156,12 +156,12 @@ func (f *Farm) compareMembers(members []*Member, now time.Time) {
 
 // announcesFailures reports whether the member's beats say that it fails far more than its farm.
 func (m *Member) announcesFailures(f *Farm) bool {
-	return m.Detailed() && m.Service.Outlier && isFarAbove(m.Service.Mix.Failed, f.mix.Failed)
+	return m.Detailed() && m.Service.Outlier && isFarAbove(m.Service.Mix.Failed, f.Mix.Failed)
 }
 
 // announcesRejections is like announcesFailures for redirects and 4xx.
 func (m *Member) announcesRejections(f *Farm) bool {
-	return m.Detailed() && m.Service.Outlier && isFarAbove(m.Service.Mix.Rejected, f.mix.Rejected)
+	return m.Detailed() && m.Service.Outlier && isFarAbove(m.Service.Mix.Rejected, f.Mix.Rejected)
 }
 
 // reportedSlowness returns how many times slower than its farm the member says it is. That depends
@@ -238,7 +238,7 @@ func (f *Farm) compareTimes(c Class, members []classMember, keep float64) {
 		// Only the other members' times include the network, but no announced service rate does.
 		isNearer := m.Self && m.Mu() < 2*f.Mu
 		m.quick.setBaseline(quickShare)
-		if m.quick.isOutlier() && !isNearer {
+		if m.quick.IsOutlier() && !isNearer {
 			fraction := max(0.5, 2/float64(len(members))) // of two members, the other may be at fault
 			*m.rating(c) = rating{Penalty: Penalty{Quick: true}, speedSkips: f.skipsForShare(m.Member, fraction)}
 		}
@@ -247,13 +247,13 @@ func (f *Farm) compareTimes(c Class, members []classMember, keep float64) {
 
 // compareResults avoids the members whose results stand out.
 func (f *Farm) compareResults(c Class, members []classMember) {
-	baseline := medianMix(members, func(m classMember) StatusMix { return m.health.statusMix() })
+	baseline := medianMix(members, func(m classMember) StatusMix { return m.health.StatusMix() })
 	var suspects []classMember // see rejectionEvidence
 	succeeding := 0
 	for _, m := range members {
-		m.health.setBaseline(baseline)
+		m.health.SetBaseline(baseline)
 		switch lastWasBad := c != allPages && m.badRun.Load() > 0; {
-		case m.health.failed.standsOut(), lastWasBad && m.announcesFailures(f):
+		case m.health.Failed.standsOut(), lastWasBad && m.announcesFailures(f):
 			f.scheduleProbe(m, c, m.announcesFailures(f), true)
 		case m.health.rejected.standsOut(), lastWasBad && m.announcesRejections(f):
 			suspects = append(suspects, m)

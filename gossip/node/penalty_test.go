@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 	"time"
+
 )
 
 // testFarm is a farm of static servers to which a test reports results.

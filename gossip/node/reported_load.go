@@ -9,7 +9,7 @@ import (
 // Load is the load report that an agent attaches to each response to another agent. Unlike beats,
 // which are a second old and the same for all fronts, it is fresh and seen by one front only.
 type Load struct {
-	InFlight float64 // active and queued requests, including this one; see [Meter.WorkLoad]
+	InFlight float64 // active and queued requests, including this one; see [admit.Meter.WorkLoad]
 	Slots    float64 // capacity: requests that the origin runs concurrently at full speed
 	Mu       float64 // service rate of one busy slot in requests per second; 0 if unknown
 }
@@ -17,8 +17,8 @@ type Load struct {
 // Heard is a member's latest load report, with this agent's own counts at that time.
 type Heard struct {
 	Load
-	Own     float64 // this agent's active requests at the member at the time of the report
-	At      int64   // time of the report, see Nanos; 0 if there is none
+	Own float64 // this agent's active requests at the member at the time of the report
+	At  int64   // time of the report, see Nanos; 0 if there is none
 }
 
 // atomicLoadReport stores a Heard without a lock. Concurrent reports may mix, which is harmless.
@@ -28,7 +28,7 @@ type atomicLoadReport struct {
 	chosen     atomic.Uint64 // Live.Chosen at the time of the report
 	rates      atomic.Uint64 // 1/Mu and 1/Slots, to avoid divisions when choosing a member
 
-	meter atomic.Pointer[Meter] // of the local origin; nil for other members
+	local atomic.Pointer[atomic.Int64] // the load of the local origin; nil for other members
 }
 
 // Heard records the load report from a response. It must be called before End.
@@ -38,6 +38,9 @@ func (l *Live) Heard(load Load, now time.Time) {
 	l.report.rates.Store(packFloats(1/load.Mu, 1/max(load.Slots, minSlots)))
 	l.report.receivedAt.Store(Nanos(now))
 }
+
+// FollowLoad makes the member's load that of the counter, which the local origin's meter updates.
+func (l *Live) FollowLoad(counter *atomic.Int64) { l.report.local.Store(counter) }
 
 // startedSinceReport returns the number of requests sent since the last report, capped at own.
 func (l *Live) startedSinceReport(own int64) float64 {
@@ -50,16 +53,16 @@ func (l *Live) startedSinceReport(own int64) float64 {
 // Errors and overdue requests are not included: ok is false if there were any since the last
 // success.
 //
-// The load of the local origin is exact after [Meter.SetFarm]. It never ages, so at is
+// The load of the local origin is exact after [Live.FollowLoad]. It never ages, so at is
 // [math.MaxInt64].
 func (l *Live) Reckon(weight float64) (at int64, busy, seconds, part float64, ok bool) {
 	own := l.Active()
 	inFlight, then := unpackFloats(l.report.counts.Load())
 	seconds, part = unpackFloats(l.report.rates.Load())
 	at = l.report.receivedAt.Load()
-	if m := l.report.meter.Load(); m != nil {
+	if local := l.report.local.Load(); local != nil {
 		// Requests that the Athena API assigns may bypass the meter.
-		at, busy = math.MaxInt64, float64(max(m.publishedLoad.Load(), own))
+		at, busy = math.MaxInt64, float64(max(local.Load(), own))
 	} else {
 		busy = float64(own) + (weight-1)*l.startedSinceReport(own)
 		if inFlight > then {
@@ -97,18 +100,18 @@ const (
 	errorLogSteps = 128 // covers MaxPending, and is a power of two
 )
 
-// errorLog is a ring of error counts per half second, each tagged with the number of its step.
-type errorLog [errorLogSteps]taggedCount
+// ErrorLog is a ring of error counts per half second, each tagged with the number of its step.
+type ErrorLog [errorLogSteps]taggedCount
 
 func errorLogStepAt(t time.Time) uint64 { return uint64(Nanos(t) / int64(errorLogStep)) }
 
-func (e *errorLog) add(now time.Time) {
+func (e *ErrorLog) Add(now time.Time) {
 	step := errorLogStepAt(now)
 	e[step%errorLogSteps].add(step)
 }
 
-// countWithin returns the number of errors in the steps that began within the window before now.
-func (e *errorLog) countWithin(now time.Time, window time.Duration) int {
+// CountWithin returns the number of errors in the steps that began within the window before now.
+func (e *ErrorLog) CountWithin(now time.Time, window time.Duration) int {
 	last := errorLogStepAt(now)
 	n := 0
 	for back := range uint64(min(window, MaxPending) / errorLogStep) {

@@ -3,6 +3,7 @@ package node
 import (
 	"testing"
 	"time"
+
 )
 
 func TestLastHeardReturnsLatestReport(t *testing.T) {
@@ -72,27 +73,3 @@ func TestPredictionsEndWithTheNextBeat(t *testing.T) {
 	}
 }
 
-func TestLocalLoadIsExact(t *testing.T) {
-	now, live := time.Now(), new(Live)
-	m := NewMeter(4, now)
-	m.SetFarm(&Farm{Self: &Member{Node: new(Node), Live: live}})
-	check := func(when string, want float64) {
-		t.Helper()
-		if at, busy, _, _, _ := live.Reckon(3); busy != want || at < Nanos(now.Add(time.Hour)) {
-			t.Errorf("%s: got load %v at %v, want %v that does not age", when, busy, at, want)
-		}
-	}
-	hop := m.begin(now)
-	check("during a peer's request", 1)
-	live.Heard(m.WorkLoad(now), now)
-	hop.Rest(now)
-	check("while it waits", 0)
-	hop.Work(now)
-	check("when it continues", 1)
-	hop.End(now, Completed, 0, true)
-	check("after it", 0)
-	live.Start()
-	check("with an assigned request", 1)
-	m.begin(now)
-	check("with an own request", 1)
-}

@@ -14,6 +14,7 @@ import (
 
 	"backhand/gossip/text/human"
 	"backhand/status"
+	"backhand/status/term"
 )
 
 var epoch = time.Date(2026, 11, 1, 12, 0, 0, 0, time.UTC)
@@ -31,7 +32,7 @@ func event(id uint64, state string, at, until int) status.Event {
 func summarize(c Contents) string {
 	var all []string
 	for _, e := range c.Events {
-		_, text, _ := strings.Cut(e.Line(epoch), "  ")
+		_, text, _ := strings.Cut(term.EventLine(e, epoch), "  ")
 		all = append(all, text)
 	}
 	return strings.Join(all, "; ")

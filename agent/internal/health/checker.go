@@ -33,8 +33,8 @@ import (
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/dnscache"
 	"backhand/agent/internal/dnsmembers"
+	"backhand/agent/healthcheck"
 	"backhand/gossip/node"
-	"backhand/gossip/sampler"
 )
 
 // Checker runs the active health checks of physicals (check in [[farm]]), and tracks the
@@ -70,7 +70,7 @@ type monitoredMember struct {
 	roots *x509.CertPool
 	url   *url.URL
 	// newOrigin prepares the check of the replica at addr or, for "", of the member as a whole.
-	newOrigin func(addr string) (*sampler.Origin, error)
+	newOrigin func(addr string) (*healthcheck.Origin, error)
 
 	checks map[string]*healthCheck // by the argument of newOrigin; nil until started
 	nameState
@@ -137,8 +137,8 @@ func newMonitoredMember(
 		m.key.fallbackHost = siteName
 	}
 	timeout := cmp.Or(check.Timeout, min(max(check.Interval, minCheckTimeout), maxCheckTimeout))
-	m.newOrigin = func(addr string) (*sampler.Origin, error) {
-		cfg := sampler.OriginConfig{
+	m.newOrigin = func(addr string) (*healthcheck.Origin, error) {
+		cfg := healthcheck.OriginConfig{
 			Farm: m.key.farm, URL: m.url, Check: check.Path, TLS: healthCheckTLSConfig(reach.Identity, m.url),
 			Dial: Dialer(reach, m.url, cache), Timeout: timeout, FallbackHost: m.key.fallbackHost,
 			Fall: check.Fall, Rise: check.Rise, Good: check.Status.Has, Host: check.Host, Hide: newPathRedactor(hide),
@@ -153,7 +153,7 @@ func newMonitoredMember(
 		if wrap != nil {
 			cfg.Dial = wrap(cfg.Dial)
 		}
-		return sampler.NewOrigin(cfg)
+		return healthcheck.NewOrigin(cfg)
 	}
 	return m
 }
@@ -274,7 +274,7 @@ func (cs *Checker) startCheck(m *monitoredMember, addr string, urgent bool) {
 		pacer.run(ctx, m.key.check, urgent, func() (down bool) {
 			origin.Probe(ctx)
 			_, reason := origin.Ready() // empty if healthy
-			if ctx.Err() != nil || reason == sampler.NotChecked {
+			if ctx.Err() != nil || reason == healthcheck.NotChecked {
 				return false
 			}
 			if m.key.check.Status != (config.StatusSet{}) {

@@ -20,8 +20,8 @@ import (
 	"backhand/agent/farm"
 	"backhand/agent/internal/component/componenttest"
 	"backhand/agent/internal/dnscache"
+	"backhand/agent/healthcheck"
 	"backhand/gossip/node"
-	"backhand/gossip/sampler"
 )
 
 // This test covers health checks of HTTPS servers that host several sites. The servers listen on an
@@ -56,7 +56,7 @@ func TestChecksOfServersWithSeveralSites(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		o, err := sampler.NewOrigin(sampler.OriginConfig{URL: u, TLS: healthCheckTLSConfig(row.id, u), Timeout: 10 * time.Second})
+		o, err := healthcheck.NewOrigin(healthcheck.OriginConfig{URL: u, TLS: healthCheckTLSConfig(row.id, u), Timeout: 10 * time.Second})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -135,7 +135,7 @@ func TestFailureReasonOmitsQuery(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for name, o := range map[string]*sampler.Origin{"static server": static, "origin": local[0].Health} {
+		for name, o := range map[string]*healthcheck.Origin{"static server": static, "origin": local[0].Health} {
 			o.Probe(t.Context())
 			if _, got := o.Ready(); got != want {
 				t.Errorf("%s: got %q, want %q", name, got, want)

@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"time"
 
-	"backhand/gossip/sampler"
+	"backhand/agent/healthcheck"
 )
 
 // Check runs the health check once, and returns why it fails, or "". Unlike that of s.Health, its
@@ -30,10 +30,10 @@ func (s *Origin) CheckApplication(ctx context.Context, timeout time.Duration) (p
 	return s.probe(ctx, check)
 }
 
-func (s *Origin) probe(ctx context.Context, check sampler.OriginConfig) (problem string, status int) {
+func (s *Origin) probe(ctx context.Context, check healthcheck.OriginConfig) (problem string, status int) {
 	check.Schedule = s.checks.schedule(s.site, check.Timeout)
 	check.OnResponse = func(res *http.Response) { status = res.StatusCode }
-	origin, err := sampler.NewOrigin(check)
+	origin, err := healthcheck.NewOrigin(check)
 	if err != nil {
 		return err.Error(), 0
 	}

@@ -23,8 +23,9 @@ import (
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/dnscache"
 	"backhand/agent/internal/upgrade"
+	"backhand/agent/healthcheck"
+	"backhand/gossip/admit"
 	"backhand/gossip/node"
-	"backhand/gossip/sampler"
 )
 
 // Origins is the component that checks the health of the local web servers ([[serve]]).
@@ -38,12 +39,12 @@ type Origins struct {
 
 	active    atomic.Pointer[[]*Origin]
 	prepared  []*Origin
-	inherited map[string]node.MeterState // by farm, from the old process of an upgrade
+	inherited map[string]admit.MeterState // by farm, from the old process of an upgrade
 }
 
 // HandOver passes on the learned capacities and the overload limits.
 func (o *Origins) HandOver(e *upgrade.Handover) (resume func()) {
-	states := map[string]node.MeterState{}
+	states := map[string]admit.MeterState{}
 	for _, s := range o.List() {
 		states[s.Config.Farm] = s.Meter.State()
 	}
@@ -85,7 +86,7 @@ func (o *Origins) Prepare(old, cfg *config.Config) (component.Change, error) {
 			}
 		}
 		for _, s := range next {
-			s.Meter.Configure(node.MeterOptions{
+			s.Meter.Configure(admit.MeterOptions{
 				Slots: s.Config.Capacity, Learn: s.Config.LearnCapacity,
 				Protect: s.Config.OverloadProtection, Connections: s.Config.Reach.Connections,
 			}, time.Now())
@@ -117,8 +118,8 @@ func (o *Origins) Find(farm string) *Origin { return originForFarm(o.List(), far
 // Origin is this host's web server for one farm, with its health and request meter.
 type Origin struct {
 	Config       config.Serve
-	Health       *sampler.Origin
-	Meter        *node.Meter
+	Health       *healthcheck.Origin
+	Meter        *admit.Meter
 	fallbackHost string             // of Health
 	statusErrLog component.ErrorLog // for the origin's status page
 	healthErrLog component.ErrorLog
@@ -126,9 +127,9 @@ type Origin struct {
 	homePageAt   atomic.Pointer[time.Time]
 	homePage     atomic.Pointer[PageResult]
 
-	site          string               // the first of listCheckedHosts
-	check         sampler.OriginConfig // for Check
-	pageCheck     sampler.OriginConfig // on the origin's own port, without a path
+	site          string              // the first of listCheckedHosts
+	check         healthcheck.OriginConfig // for Check
+	pageCheck     healthcheck.OriginConfig // on the origin's own port, without a path
 	checks, pages slot
 	endSlots      context.CancelFunc // nil until the origin is committed
 }
@@ -190,14 +191,14 @@ func newLocalOrigins(
 			check.OnResponse = s.recordHomePage
 		}
 		var err error
-		s.Health, err = sampler.NewOrigin(check)
+		s.Health, err = healthcheck.NewOrigin(check)
 		if err != nil {
 			return nil, fmt.Errorf("origin of farm %q: %w", c.Farm, err)
 		}
 		if before != nil {
 			s.Meter = before.Meter
 		} else {
-			s.Meter = node.NewMeter(c.Capacity, time.Now())
+			s.Meter = admit.NewMeter(c.Capacity, time.Now())
 		}
 		out = append(out, s)
 	}
@@ -210,8 +211,8 @@ func passesCheck(status int) bool {
 }
 
 // OriginConfig returns the settings for the health checks of one [[serve]].
-func OriginConfig(cfg *config.Config, c config.Serve, cache *dnscache.Cache, wrap DialWrapper) sampler.OriginConfig {
-	check := sampler.OriginConfig{
+func OriginConfig(cfg *config.Config, c config.Serve, cache *dnscache.Cache, wrap DialWrapper) healthcheck.OriginConfig {
+	check := healthcheck.OriginConfig{
 		Farm: c.Farm, URL: withCheckPort(c.Origin, c.CheckPort), Check: c.Check, Host: c.CheckHost, StatusURL: c.StatusURL,
 		TLS: healthCheckTLSConfig(c.Reach.Identity, c.Origin), Dial: wrap(Dialer(c.Reach, c.Origin, cache)),
 		Timeout: c.CheckTimeout, Hide: newPathRedactor(cfg.Hide),
@@ -315,7 +316,7 @@ func (s *Origin) logHealth(svc *node.Service, log *slog.Logger) {
 		s.healthErrLog.Record(log, down, nil)
 		s.statusErrLog.Record(log, "cannot read status_url; the number of busy workers is unknown",
 			s.Health.StatusError())
-	case svc.Why != sampler.NotChecked: // the status page is not read while it is down
+	case svc.Why != healthcheck.NotChecked: // the status page is not read while it is down
 		s.healthErrLog.Record(log, down, errors.New(svc.Why))
 	}
 }

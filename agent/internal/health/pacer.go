@@ -8,13 +8,13 @@ import (
 	"time"
 
 	"backhand/agent/config"
+	"backhand/agent/healthcheck"
 	"backhand/gossip/node"
 	"backhand/gossip/pace"
-	"backhand/gossip/sampler"
 )
 
 const (
-	// maxFastChecks is how many members of a farm are checked every sampler.SoonAgain while the
+	// maxFastChecks is how many members of a farm are checked every healthcheck.SoonAgain while the
 	// whole farm is down.
 	maxFastChecks = 8
 	// maxRecoveryChecks limits the extra checks of each member when the farm comes back.
@@ -74,7 +74,7 @@ func (p *checkPacer) run(ctx context.Context, cfg config.Check, urgent bool, che
 		var soon <-chan time.Time
 		fast = p.updateSpeed(fast, down)
 		if fast || extraChecks > 0 {
-			soon = time.After(sampler.SoonAgain)
+			soon = time.After(healthcheck.SoonAgain)
 			extraChecks = max(extraChecks-1, 0)
 		}
 		select {
@@ -84,7 +84,7 @@ func (p *checkPacer) run(ctx context.Context, cfg config.Check, urgent bool, che
 		case <-recovered:
 			extraChecks = min(cfg.Rise, maxRecoveryChecks) - 1
 			if !fast {
-				pace.Sleep(ctx, rand.N(sampler.SoonAgain))
+				pace.Sleep(ctx, rand.N(healthcheck.SoonAgain))
 			}
 		}
 	}

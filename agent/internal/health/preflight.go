@@ -12,8 +12,8 @@ import (
 	"backhand/agent/config"
 	"backhand/agent/internal/dnscache"
 	"backhand/agent/internal/dnsmembers"
+	"backhand/agent/healthcheck"
 	"backhand/gossip/node"
-	"backhand/gossip/sampler"
 )
 
 const (
@@ -26,7 +26,7 @@ const (
 )
 
 // preflightChecks creates the health checks of an origin, or of the static servers of a farm.
-type preflightChecks []func() (*sampler.Origin, error)
+type preflightChecks []func() (*healthcheck.Origin, error)
 
 // TryChanges checks the origins and farms of static servers whose settings differ in cfg. It
 // returns a warning for each one that fails twice with cfg, and does better with old.
@@ -48,7 +48,7 @@ func TryChanges(ctx context.Context, old, cfg *config.Config, cache *dnscache.Ca
 	}
 	originCheck := func(cfg *config.Config, s config.Serve) preflightChecks {
 		s.StatusURL, s.CheckTimeout = nil, min(s.CheckTimeout, maxCheckTimeout)
-		return preflightChecks{func() (*sampler.Origin, error) { return sampler.NewOrigin(OriginConfig(cfg, s, cache, wrap)) }}
+		return preflightChecks{func() (*healthcheck.Origin, error) { return healthcheck.NewOrigin(OriginConfig(cfg, s, cache, wrap)) }}
 	}
 	for i, s := range cfg.Serve {
 		j := slices.IndexFunc(old.Serve, func(o config.Serve) bool { return o.Farm == s.Farm })
@@ -64,7 +64,7 @@ func TryChanges(ctx context.Context, old, cfg *config.Config, cache *dnscache.Ca
 				return nil // its servers are not known yet
 			}
 			m := newMonitoredMember(f, p, cmp.Or(names[cfg][f.Name]...), cfg.Hide, cache, wrap)
-			all = append(all, func() (*sampler.Origin, error) { return m.newOrigin("") })
+			all = append(all, func() (*healthcheck.Origin, error) { return m.newOrigin("") })
 		}
 		return all
 	}
@@ -112,7 +112,7 @@ func findRegression(ctx context.Context, before, after preflightChecks) string {
 	reason, oldReason := after.run(ctx), <-result
 	isRateLimited := func(reason string) bool { return strings.HasSuffix(reason, ": 429") }
 	switch {
-	case reason == sampler.NotChecked, isRateLimited(reason): // the preflight itself may be the cause
+	case reason == healthcheck.NotChecked, isRateLimited(reason): // the preflight itself may be the cause
 	case oldReason == "", isRateLimited(oldReason) && node.NoAnswer(reason):
 		return reason
 	}

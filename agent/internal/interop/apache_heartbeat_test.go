@@ -8,14 +8,14 @@ import (
 	"time"
 
 	"backhand/agent/config"
+	"backhand/agent/healthcheck"
+	"backhand/gossip/admit"
 	"backhand/gossip/heartbeat"
-	"backhand/gossip/node"
-	"backhand/gossip/sampler"
 )
 
 func TestWorkers(t *testing.T) {
 	now := time.Unix(1, 0)
-	health, err := sampler.NewOrigin(sampler.OriginConfig{Farm: "web", URL: &url.URL{Scheme: "http", Host: "127.0.0.1:1"}})
+	health, err := healthcheck.NewOrigin(healthcheck.OriginConfig{Farm: "web", URL: &url.URL{Scheme: "http", Host: "127.0.0.1:1"}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -28,9 +28,9 @@ func TestWorkers(t *testing.T) {
 		{"configured workers", 150, 30, heartbeat.Message{Ready: 120, Busy: 30}},
 		{"more requests than workers", 2, 3, heartbeat.Message{Ready: 1, Busy: 3}},
 	} {
-		o := &Origin{Health: health, Meter: node.NewMeter(2.5, now), Workers: row.workers}
+		o := &Origin{Health: health, Meter: admit.NewMeter(2.5, now), Workers: row.workers}
 		for range row.requests {
-			o.Meter.Admit(new(node.Metered), now, node.Job{Limit: math.Inf(1)})
+			o.Meter.Admit(new(admit.Metered), now, admit.Job{Limit: math.Inf(1)})
 		}
 		if got := heartbeat.Announce(o.workers(now)); got != row.want {
 			t.Errorf("%s: %+v, want %+v", row.what, got, row.want)

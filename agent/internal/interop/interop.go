@@ -6,8 +6,9 @@ import (
 	"log/slog"
 
 	"backhand/agent/config"
+	"backhand/agent/healthcheck"
+	"backhand/gossip/admit"
 	"backhand/gossip/node"
-	"backhand/gossip/sampler"
 )
 
 // Agent holds the parts of the agent that both components need.
@@ -21,8 +22,8 @@ type Agent struct {
 
 // Origin is the local web server whose load is reported.
 type Origin struct {
-	Health  *sampler.Origin
-	Meter   *node.Meter
+	Health  *healthcheck.Origin
+	Meter   *admit.Meter
 	Workers int // configured limit; 0 if unset
 
 	IsDrained bool // by a deployment, which may apply only to this farm

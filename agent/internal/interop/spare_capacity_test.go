@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"backhand/agent/healthcheck"
 	"backhand/gossip/node"
-	"backhand/gossip/sampler"
 )
 
 func TestSpareCapacity(t *testing.T) {
@@ -62,7 +62,7 @@ func TestSpareCapacityFromStatusPage(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		health, err := sampler.NewOrigin(sampler.OriginConfig{Farm: "web", URL: u, StatusURL: u})
+		health, err := healthcheck.NewOrigin(healthcheck.OriginConfig{Farm: "web", URL: u, StatusURL: u})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"backhand/candidacy"
+	"backhand/gossip/admit"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 	"backhand/proxy"
@@ -184,8 +185,8 @@ func startBusySite(t *testing.T, hop bool, page string) *busySite {
 		}
 	})))
 	origin := localOrigin(app)
-	origin.Meter.Configure(node.MeterOptions{Slots: 1, Protect: true}, time.Now())
-	origin.Meter.Restore(node.MeterState{Limit: 1, PageSeconds: 1000})
+	origin.Meter.Configure(admit.MeterOptions{Slots: 1, Protect: true}, time.Now())
+	origin.Meter.Restore(admit.MeterState{Limit: 1, PageSeconds: 1000})
 
 	front, member := listenAt(t, siteIP), listenAt(t, "127.0.0.3")
 	site, nodes := newSpoilingSite(t), []*node.Node{newNode("front", front, node.Service{Farm: "web", Ready: true})}

@@ -16,6 +16,7 @@ import (
 
 	"backhand/agent/agenttest"
 	"backhand/candidacy"
+	"backhand/gossip/admit"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 	"backhand/proxy"
@@ -135,7 +136,7 @@ func explainerOf(t *testing.T, places []string) func(path string) proxy.Explanat
 		t.Fatal(err)
 	}
 	snap := node.NewSnapshot(node.Parts{Taken: time.Now(), Live: node.NewLiveSet()})
-	own := &proxy.Origin{Farm: "web", URL: mustParse(t, "http://127.0.0.1:1"), Meter: node.NewMeter(4, time.Now())}
+	own := &proxy.Origin{Farm: "web", URL: mustParse(t, "http://127.0.0.1:1"), Meter: admit.NewMeter(4, time.Now())}
 	h := proxy.New(proxy.Config{Snapshot: func() *node.Snapshot { return snap }}, &proxy.Site{Routes: routes, Origins: []*proxy.Origin{own}})
 	return func(path string) proxy.Explanation { return h.Explain(proxy.Question{Host: "a", Target: path}) }
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"backhand/candidacy"
+	"backhand/gossip/admit"
 	"backhand/gossip/node"
 	"backhand/proxy"
 	"backhand/proxy/route"
@@ -90,7 +91,7 @@ func nodeID(name string) (id node.ID) {
 }
 
 func localOrigin(server *url.URL) *proxy.Origin {
-	return &proxy.Origin{Farm: "web", URL: server, Meter: node.NewMeter(4, time.Now())}
+	return &proxy.Origin{Farm: "web", URL: server, Meter: admit.NewMeter(4, time.Now())}
 }
 
 func listenAt(t *testing.T, addr string) net.Listener {

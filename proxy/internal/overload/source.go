@@ -7,7 +7,7 @@ import (
 	"net/netip"
 	"strings"
 
-	"backhand/gossip/node"
+	"backhand/gossip/admit"
 	"backhand/gossip/text/human"
 )
 
@@ -56,8 +56,8 @@ func ClassifyReferer(value, host string) Referer {
 var seed = maphash.MakeSeed()
 
 // Groups returns the request's groups for a queue.
-func (s Source) Groups() node.QueueGroups {
-	return node.QueueGroups{
+func (s Source) Groups() admit.QueueGroups {
+	return admit.QueueGroups{
 		Network: uint32(maphash.Comparable(seed, s.Network)),
 		Kind:    uint32(maphash.Comparable(seed, s.Kind)),
 		File:    s.Kind.IsFile, Navigation: s.Kind.IsNavigation, Standing: uint8(s.Reputation),

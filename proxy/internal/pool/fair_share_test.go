@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"backhand/gossip/node"
+	"backhand/gossip/admit"
 )
 
 // testHolder is a request that holds a pooled connection. Its client either stalls from the start
@@ -70,7 +70,7 @@ func TestKindsShareTheTimeAtTheServer(t *testing.T) {
 		var wg sync.WaitGroup
 		for i := range 16 {
 			kind := i % 2
-			w := ConnRequest{OnQueue: func() node.QueueGroups { return node.QueueGroups{Kind: uint32(kind)} }}
+			w := ConnRequest{OnQueue: func() admit.QueueGroups { return admit.QueueGroups{Kind: uint32(kind)} }}
 			wg.Go(func() {
 				for time.Now().Before(end) {
 					c, err := p.Open(t.Context(), w, func(error) {})

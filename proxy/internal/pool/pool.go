@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"backhand/gossip/node"
+	"backhand/gossip/admit"
 )
 
 // ErrQueueFull means that no connection to the member became free within the queue timeout.
@@ -36,7 +36,7 @@ type Pool struct {
 	numConns   int        // includes idle connections and dials in progress
 	idle       []*Conn    // oldest first; all match the current settings
 	idlePinned list.List  // idle *Conns that are pinned to a client, oldest first
-	waiters    node.FairQueue[*waiter]
+	waiters    admit.FairQueue[*waiter]
 	removed    bool // no longer in the Set, and so no longer swept
 	shares     shareState
 }
@@ -64,7 +64,7 @@ type ConnRequest struct {
 	// QueueTimeout, if not 0, replaces Settings.QueueTimeout.
 	QueueTimeout time.Duration
 	// OnQueue, if not nil, is called if the request has to wait, with the pool locked.
-	OnQueue func() node.QueueGroups
+	OnQueue func() admit.QueueGroups
 
 	queued *queueEntry // set by acquireSlot
 }
@@ -74,7 +74,7 @@ func (w *ConnRequest) canReuse(c *Conn) bool {
 	return w.ProxyHeader == nil && w.ServerName == c.serverName
 }
 
-type queueEntry = node.QueueEntry[*waiter]
+type queueEntry = admit.QueueEntry[*waiter]
 
 type waiter struct {
 	ConnRequest
@@ -218,7 +218,7 @@ func (p *Pool) acquireSlot(ctx context.Context, w *ConnRequest) (*Conn, error) {
 		p.schedulePinnedEviction(s)
 	}
 	queued := &waiter{ConnRequest: *w, ready: make(chan *Conn, 1)}
-	var groups node.QueueGroups
+	var groups admit.QueueGroups
 	if w.OnQueue != nil {
 		groups = w.OnQueue()
 	}

@@ -9,9 +9,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"backhand/gossip/node"
-
 	"github.com/google/go-cmp/cmp"
+
+	"backhand/gossip/admit"
 )
 
 func TestPoolQueue(t *testing.T) {
@@ -178,7 +178,7 @@ func TestPoolReclaimsConnAfterCancel(t *testing.T) {
 		for i := range 100 { // select chooses at random
 			w := &waiter{ready: make(chan *Conn, 1)}
 			p.mu.Lock()
-			place := p.waiters.Add(time.Now(), w, node.QueueGroups{})
+			place := p.waiters.Add(time.Now(), w, admit.QueueGroups{})
 			p.serveWaiter(place, c)
 			p.mu.Unlock()
 			got, err := p.waitForSlot(ctx, w, place, time.Second)
@@ -209,7 +209,7 @@ func TestPoolReclaimsConnAfterCancel(t *testing.T) {
 		for range 100 { // a connection that arrives with the queue timeout is accepted
 			w := &waiter{ready: make(chan *Conn, 1)}
 			p.mu.Lock()
-			place := p.waiters.Add(time.Now(), w, node.QueueGroups{})
+			place := p.waiters.Add(time.Now(), w, admit.QueueGroups{})
 			p.serveWaiter(place, c)
 			p.mu.Unlock()
 			if got, err := p.waitForSlot(t.Context(), w, place, 0); got != c || err != nil {

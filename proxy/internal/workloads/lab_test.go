@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"backhand/candidacy"
+	"backhand/gossip/admit"
 	"backhand/gossip/node"
 	"backhand/proxy"
 	"backhand/proxy/internal/pool"
@@ -299,13 +300,13 @@ func (w *workloadRun) startCluster(seed uint64) {
 	for i, spec := range w.servers {
 		s := &modelServer{
 			workerPool: newWorkerPool(spec), second: newWorkerPool(serverSpec{workers: spec.secondPool}),
-			run: w, addr: originAt(i), meter: node.NewMeter(4, time.Now()),
+			run: w, addr: originAt(i), meter: admit.NewMeter(4, time.Now()),
 			index: i, busyWorkers: make(chan struct{}, spec.workers),
 		}
 		s.absent.Store(spec.joinsLate)
 		s.startServer()
 		w.models = append(w.models, s)
-		options := node.MeterOptions{Slots: float64(spec.cpus), Learn: true, Protect: !w.unprotected, Connections: spec.connections}
+		options := admit.MeterOptions{Slots: float64(spec.cpus), Learn: true, Protect: !w.unprotected, Connections: spec.connections}
 		if w.capacity {
 			options.Slots, options.Learn = float64(cmp.Or(spec.cores, spec.workers)), false
 		}

@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"backhand/gossip/admit"
 	"backhand/gossip/node"
 )
 
@@ -111,7 +112,7 @@ type modelServer struct {
 	second *workerPool
 	run    *workloadRun
 	addr   string
-	meter  *node.Meter
+	meter  *admit.Meter
 	index  int
 
 	busyWorkers                chan struct{} // a semaphore; see runApplication

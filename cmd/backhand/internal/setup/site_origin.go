@@ -13,14 +13,14 @@ import (
 	"slices"
 
 	"backhand/agent/config"
-	"backhand/gossip/sampler"
+	"backhand/agent/healthcheck"
 )
 
 var errNoAgent = errors.New("no agent runs here yet")
 
 // findOrigin returns where setup can request the pages of a site with that farm and name: at a web
 // server in the file, or else through the running agent.
-func (w *wizard) findOrigin(farm, name string) (sampler.OriginConfig, error) {
+func (w *wizard) findOrigin(farm, name string) (healthcheck.OriginConfig, error) {
 	origin := w.origins[farm]
 	if serve := findServe(w.parsed, farm); serve != nil {
 		origin.URL = serve.Origin
@@ -39,20 +39,20 @@ func (w *wizard) findOrigin(farm, name string) (sampler.OriginConfig, error) {
 
 // findListener returns a listener of the running agent that passes a site's requests to its farm.
 // It prefers HTTPS, as the agent's own requests do.
-func (w *wizard) findListener(name string) (sampler.OriginConfig, error) {
+func (w *wizard) findListener(name string) (healthcheck.OriginConfig, error) {
 	if _, err := w.env.View(w.ctx, w.opt.ConfigPath); err != nil || w.original == nil {
-		return sampler.OriginConfig{}, errNoAgent
+		return healthcheck.OriginConfig{}, errNoAgent
 	}
 	ctx, cancel := context.WithTimeout(w.ctx, checkSearchTimeout)
 	defer cancel()
 	listeners := slices.DeleteFunc(slices.Clone(w.parsed.Listen), func(l config.Listen) bool { return l.NoClients || l.Port() == 0 })
-	var origins []sampler.OriginConfig
+	var origins []healthcheck.OriginConfig
 	for _, l := range listeners {
 		host, port, _ := net.SplitHostPort(l.Address)
 		if addr, err := netip.ParseAddr(host); err != nil || addr.IsUnspecified() {
 			host = loopback.String()
 		}
-		origin := sampler.OriginConfig{URL: &url.URL{Scheme: "http", Host: net.JoinHostPort(host, port)}, Host: name}
+		origin := healthcheck.OriginConfig{URL: &url.URL{Scheme: "http", Host: net.JoinHostPort(host, port)}, Host: name}
 		if !l.TLS() {
 			origins = append(origins, origin)
 			continue
@@ -75,5 +75,5 @@ func (w *wizard) findListener(name string) (sampler.OriginConfig, error) {
 			return origin, nil
 		}
 	}
-	return sampler.OriginConfig{}, why
+	return healthcheck.OriginConfig{}, why
 }

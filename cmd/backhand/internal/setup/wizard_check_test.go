@@ -14,7 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"backhand/gossip/sampler"
+	"backhand/agent/healthcheck"
 )
 
 func TestSetupWritesOnlyChecksThatPass(t *testing.T) {
@@ -68,7 +68,7 @@ func TestSetupWritesOnlyChecksThatPass(t *testing.T) {
 				}
 				fmt.Fprintf(conn, "HTTP/1.1 %d X\r\nContent-Length: 0\r\n%s\r\n\r\n", status, header)
 			}
-			origin := sampler.OriginConfig{URL: &url.URL{Scheme: "http", Host: "127.0.0.1:8080"}}
+			origin := healthcheck.OriginConfig{URL: &url.URL{Scheme: "http", Host: "127.0.0.1:8080"}}
 			origin.Dial = func(context.Context, string, string) (net.Conn, error) {
 				client, server := net.Pipe()
 				go serve(server)

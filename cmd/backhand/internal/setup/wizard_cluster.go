@@ -16,6 +16,7 @@ import (
 	"backhand/gossip/doctor"
 	"backhand/gossip/wire"
 	"backhand/status"
+	"backhand/status/page"
 )
 
 // discoveryDuration covers two beats at the default interval.
@@ -103,7 +104,7 @@ func fetchPeerView(ctx context.Context, peer netip.AddrPort, agentTLS *tls.Confi
 		Transport:     &http.Transport{DisableKeepAlives: true, TLSClientConfig: agentTLS},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
-	res, err := doctor.FetchStatus(ctx, client, scheme, peer, status.DefaultPrefix)
+	res, err := doctor.FetchStatus(ctx, client, scheme, peer, page.DefaultPrefix)
 	if err != nil {
 		return nil, err
 	}

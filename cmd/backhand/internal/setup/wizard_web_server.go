@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"backhand/agent/config"
+	"backhand/agent/healthcheck"
 	"backhand/gossip/doctor"
-	"backhand/gossip/sampler"
 	"backhand/gossip/text/human"
 )
 
@@ -59,7 +59,7 @@ func planOriginEdit(ctx context.Context, serve config.Serve) (*originEdit, error
 func findHiddenServer(ctx context.Context, origin *url.URL) (*originEdit, error) {
 	ctx, cancel := context.WithTimeout(ctx, checkSearchTimeout)
 	defer cancel()
-	res, err := fetchHeaders(ctx, sampler.OriginConfig{URL: origin}, &url.URL{Path: missingPath})
+	res, err := fetchHeaders(ctx, healthcheck.OriginConfig{URL: origin}, &url.URL{Path: missingPath})
 	if err != nil {
 		return nil, nil
 	}

@@ -1,0 +1,188 @@
+package admit
+
+import (
+	"math"
+	"time"
+)
+
+// backlogEvidence tells an overload from the other causes of a high concurrency: a burst, a stall
+// and long polls. It counts only the requests that need a worker.
+type backlogEvidence struct {
+	// The origin's state when it last had no backlog.
+	calmAt          time.Duration
+	slots           float64
+	baselineSamples float64
+	throughput      float64 // requests per second, averaged over several seconds
+
+	// Since then; old events lose weight.
+	elapsed, arrivals, completions float64
+	work                           float64 // sum of the arrivals' typical times
+	slowdowns                      moments // lower bounds, as logarithms, of times relative to the typical ones
+
+	abandoned   float64       // recent share of requests whose clients gave up after a long wait
+	collapsedAt time.Duration // when isCollapsed became true
+	timeout     float64       // the last such wait in seconds
+
+	cacheHits float64 // their recent share of the requests that a limit would queue
+	idleCrowd float64 // see hasIdleCrowd
+
+	// See respondsToArrivals.
+	arrivedAt              time.Duration
+	hasResponded           bool          // since then
+	arrivalGap, arrivalLag time.Duration // recent mean time to the next arrival, and response
+
+	farmIsOverloaded bool // another member has a queue
+}
+
+// trendMemory is the number of requests over which arrivalGap, arrivalLag and idleCrowd average.
+const trendMemory = 8
+
+func (e *backlogEvidence) addArrival(now time.Duration, typicalSeconds float64) {
+	e.arrivals, e.work = e.arrivals+1, e.work+typicalSeconds
+	e.arrivalGap += (min(now-e.arrivedAt, time.Second) - e.arrivalGap) / trendMemory
+	e.arrivedAt, e.hasResponded = now, false
+}
+
+func (e *backlogEvidence) addCompletion(now time.Duration) {
+	e.completions++
+	if !e.hasResponded {
+		e.arrivalLag += (now - e.arrivedAt - e.arrivalLag) / trendMemory
+		e.hasResponded = true
+	}
+}
+
+// addEnd records whether the client of a request at the origin gave up after a long wait.
+func (e *backlogEvidence) addEnd(now time.Duration, abandoned bool, seconds float64) {
+	const memory = 16 // requests
+	if !e.isCollapsed() {
+		e.collapsedAt = now
+	}
+	e.abandoned -= e.abandoned / memory
+	if abandoned {
+		e.abandoned, e.timeout = e.abandoned+1.0/memory, seconds
+	}
+}
+
+// addTurnover records a response that began at a concurrency of level, and how many requests ended
+// during it. See hasIdleCrowd.
+func (e *backlogEvidence) addTurnover(level, ended, weight float64) {
+	const (
+		tolerance   = 2.5 // a quick request sees fewer ends than the average one
+		maxTurnover = 8   // bounds the effect of one slow request
+	)
+	e.idleCrowd += (level - tolerance*min(ended, maxTurnover*level) - e.idleCrowd) * weight / trendMemory
+}
+
+// advanceBacklog adds dt seconds with a backlog. pageSeconds is the typical response time.
+func (e *backlogEvidence) advanceBacklog(dt, pageSeconds float64) {
+	const minMemorySeconds, memoryPages, keptSlowdowns = 4, 16, 16
+	e.elapsed += dt
+	if e.elapsed > max(minMemorySeconds, memoryPages*pageSeconds) {
+		e.decay(0.5)
+		e.slowdowns.decay(min(keptSlowdowns/e.slowdowns.count, 1))
+	}
+}
+
+// advanceCalm adds dt seconds without a backlog, and forgets the last one. age is the time since
+// the origin's first request.
+func (e *backlogEvidence) advanceCalm(now, age time.Duration, dt, slots float64) {
+	const throughputMemory = 8 // seconds
+	e.calmAt, e.slots = now, slots
+	if e.elapsed == 0 {
+		e.baselineSamples += e.completions
+	}
+	e.throughput += (e.completions - e.throughput*(e.elapsed+dt)) / (min(age.Seconds(), throughputMemory) + e.elapsed + dt)
+	e.decay(0)
+	e.slowdowns = moments{}
+}
+
+// decay multiplies the weight of the events in the backlog by keep.
+func (e *backlogEvidence) decay(keep float64) {
+	e.elapsed = keep * e.elapsed
+	e.arrivals = keep * e.arrivals
+	e.completions = keep * e.completions
+	e.work = keep * e.work
+}
+
+// usualCount returns how many requests would normally have arrived, and ended, during the backlog.
+func (e *backlogEvidence) usualCount() float64 { return e.throughput * e.elapsed }
+
+// isCollapsed reports whether the origin mostly works for clients that have left.
+func (e *backlogEvidence) isCollapsed() bool {
+	const most = 0.5
+	return e.abandoned > most
+}
+
+// staysCollapsed reports whether a collapse is more than the end of a brief stall. The origin may
+// then never catch up with the work of clients that have left.
+func (e *backlogEvidence) staysCollapsed(now time.Duration) bool {
+	const minRise, minTimeouts = 1.5, 1.5
+	return e.isCollapsed() &&
+		(e.arrivals > minRise*e.usualCount() || (now-e.collapsedAt).Seconds() > minTimeouts*e.timeout)
+}
+
+// servesFromCache reports whether a queue would delay many cache hits, while few clients give up.
+func (e *backlogEvidence) servesFromCache() bool {
+	const minHits, maxAbandoned = 0.25, 0.05
+	return e.cacheHits > minHits && e.abandoned < maxAbandoned
+}
+
+// hasIdleCrowd reports whether most active requests are unrecognised long polls. If they were work,
+// about as many requests would end during a request as were active at its start (Little's law).
+func (e *backlogEvidence) hasIdleCrowd() bool {
+	const minCrowd = 3 // requests
+	return e.idleCrowd > minCrowd
+}
+
+// respondsToArrivals reports whether responses come right after other requests arrive, as when a
+// chat message ends a long poll. Such polls take longer with each user, although nothing is busy.
+func (e *backlogEvidence) respondsToArrivals() bool {
+	const minGapPerLag = 8
+	return minGapPerLag*e.arrivalLag < e.arrivalGap
+}
+
+// isStalled reports whether throughput has dropped without a rise in arrivals, as it does when a
+// database slows down. Such an origin needs more concurrency, not less.
+func (e *backlogEvidence) isStalled() bool {
+	const minMissing, minMissingShare = 6, 0.5 // of the usual responses
+	usual := e.usualCount()
+	return usual-e.completions > max(minMissing, minMissingShare*usual) && !e.isBusierThanUsual()
+}
+
+// isBusierThanUsual reports whether the mean of arrivals and completions is above the usual count.
+func (e *backlogEvidence) isBusierThanUsual() bool {
+	return (e.arrivals+e.completions)/2 > e.usualCount()
+}
+
+// hasMoreArrivals reports whether the arrivals exceed the usual ones by more than chance.
+func (e *backlogEvidence) hasMoreArrivals() bool {
+	const minRise, deviations = 1.2, 2.5
+	usual := e.usualCount()
+	return e.arrivals > minRise*usual+deviations*math.Sqrt(usual)
+}
+
+// clearSlowdown is beyond any error in the typical times.
+const clearSlowdown = 2.5
+
+func (e *backlogEvidence) isClearlySlow() bool { return e.slowdowns.clearlyExceeds(clearSlowdown) }
+
+// isSaturated reports whether more demand has raised the response times.
+func (e *backlogEvidence) isSaturated() bool {
+	// The first responses in a backlog are the least delayed, so the required slowdown grows.
+	const firstSlowdown, perResponse, fullSlowdown = 1.1, 1.0 / 32, 1.6
+	required := min(firstSlowdown+perResponse*e.slowdowns.count, fullSlowdown)
+	return (e.areResponsesOverdue() || e.slowdowns.clearlyExceeds(required)) && e.isBusierThanUsual()
+}
+
+// areResponsesOverdue reports whether the origin returns too few responses to measure, as when it
+// thrashes. After twice the typical time, half of them would normally be back.
+func (e *backlogEvidence) areResponsesOverdue() bool {
+	const (
+		minTypicalTimes = 2
+		maxBackShare    = 1.0 / 3
+		// So many responses with at most that logarithm of a slowdown show that the origin is well.
+		minTimely, maxTimelySlowdown = 3, 0.1
+	)
+	areTimely := e.slowdowns.count >= minTimely && e.slowdowns.mean() <= maxTimelySlowdown
+	return e.elapsed*e.arrivals >= minTypicalTimes*e.work && e.completions < maxBackShare*e.arrivals && !areTimely
+}

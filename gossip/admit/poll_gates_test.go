@@ -1,0 +1,115 @@
+package admit
+
+import (
+	"math"
+	"testing"
+	"time"
+
+	"backhand/gossip/node"
+)
+
+// meterLab sends single requests to a meter that knows pages of 0.1 s.
+type meterLab struct {
+	*Meter
+	now time.Time
+}
+
+var (
+	labPage = Job{Class: node.Mix(1), Limit: math.Inf(1), Page: true}
+	labPoll = Job{Class: node.Mix(2), Limit: math.Inf(1), Stream: true, Poll: true}
+)
+
+func newMeterLab() *meterLab {
+	l := &meterLab{NewMeter(2, at(0)), at(0)}
+	l.Configure(MeterOptions{Slots: 2, Protect: true}, l.now)
+	l.servePages(30)
+	return l
+}
+
+func (l *meterLab) start(job Job, count int) (requests []*Metered) {
+	for range count {
+		r := new(Metered)
+		l.Admit(r, l.now, job)
+		requests = append(requests, r)
+	}
+	return requests
+}
+
+func (l *meterLab) wait(d time.Duration) {
+	for end := l.now.Add(d); l.now.Before(end); l.WorkLoad(l.now) {
+		l.now = l.now.Add(100 * time.Millisecond)
+	}
+}
+
+func (l *meterLab) endAfter(d time.Duration, result node.Result, requests []*Metered) {
+	l.wait(d)
+	for _, r := range requests {
+		r.End(l.now, result, d, false)
+	}
+}
+
+// servePages sends a page each second.
+func (l *meterLab) servePages(count int) {
+	for range count {
+		l.endAfter(100*time.Millisecond, node.Completed, l.start(labPage, 1))
+		l.wait(900 * time.Millisecond)
+	}
+}
+
+func (l *meterLab) stall() { l.endAfter(3*time.Second, node.Completed, l.start(labPage, 2)) }
+
+func (l *meterLab) wantQueued(t *testing.T, when string, want int) {
+	t.Helper()
+	var s node.Service
+	l.Read(&s, l.now)
+	if s.Queued != want {
+		t.Errorf("%s, %d requests wait, want %d", when, s.Queued, want)
+	}
+}
+
+func TestGateOpensBesideTimelyPages(t *testing.T) {
+	l := newMeterLab()
+	l.stall()
+	l.start(labPoll, 100)
+	l.wantQueued(t, "after late pages", 99)
+	l.start(Job{Class: labPoll.Class, Limit: math.Inf(1), Stream: true}, 5)
+	l.wantQueued(t, "with further WebSockets", 99)
+	l.servePages(16)
+	l.wantQueued(t, "after timely pages", 0)
+}
+
+func TestGateOpensWithoutPages(t *testing.T) {
+	l := newMeterLab()
+	l.stall()
+	l.start(labPoll, 10)
+	l.wait(35 * time.Second)
+	l.wantQueued(t, "on a quiet site", 0)
+}
+
+func TestKnownPollsPassAClosedGate(t *testing.T) {
+	l := newMeterLab()
+	polls := l.start(labPoll, 100)
+	l.servePages(6)
+	l.stall()
+	l.endAfter(0, node.Completed, polls)
+	l.start(labPoll, 95)
+	l.wantQueued(t, "after late pages", 0)
+}
+
+func TestWaitForOrphansEnds(t *testing.T) {
+	for name, end := range map[string]func(*meterLab, []*Metered){
+		"with a response": func(l *meterLab, pages []*Metered) { l.endAfter(time.Second, node.Completed, pages[:1]) },
+		"with time":       func(l *meterLab, _ []*Metered) { l.wait(maxOrphanWait) },
+	} {
+		l := newMeterLab()
+		abandoned := l.start(labPage, minOrphans)
+		l.Restore(MeterState{PageSeconds: .1, Limit: 3})
+		l.endAfter(5*time.Second, node.GaveUp, abandoned)
+		pages := l.start(labPage, 3)
+		l.wantQueued(t, "behind orphans", 2)
+		end(l, pages)
+		if l.awaitsOrphans() {
+			t.Errorf("the wait does not end %s", name)
+		}
+	}
+}

@@ -1,0 +1,53 @@
+package page
+
+import (
+	"cmp"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"strings"
+
+	"backhand/candidacy"
+	"backhand/gossip/text/human"
+	"backhand/gossip/text/tabular"
+	"backhand/status"
+	"backhand/status/internal/cell"
+)
+
+// An Explainer reports how a GET from the client would be routed, without side effects.
+type Explainer func(host, target string, client netip.Addr) Explanation
+
+// Explanation says where a request would go and why. Its strings are printable; see human.Printable.
+type Explanation struct {
+	Route, Farm string   // empty if none applies
+	Chosen      string   // member name; empty if the request goes to no member
+	Answer      string   // describes the response in that case
+	Notes       []string // fallbacks followed, and the action taken if the chain selected no member
+	Stages      []candidacy.Stage
+}
+
+// explainInput explains user input: a path on the page's host, or a URL with an optional scheme.
+func (explain Explainer) explainInput(text string, r *http.Request) *Explanation {
+	text, _, _ = strings.Cut(strings.TrimSpace(text), "#")
+	if !strings.HasPrefix(text, "/") && !strings.HasPrefix(text, "http://") && !strings.HasPrefix(text, "https://") {
+		text = "http://" + text
+	}
+	u, err := url.ParseRequestURI(text)
+	if err != nil {
+		return &Explanation{Answer: "Invalid URL. Examples: /cart, www.example.org/cart."}
+	}
+	client, _ := netip.ParseAddrPort(r.RemoteAddr) // access control has already validated it
+	return new(explain(cmp.Or(u.Host, r.Host), u.RequestURI(), client.Addr().Unmap()))
+}
+
+// formatRemarks lists the first two remarks: "www1 (3 busy of 8), www2 and 4 more".
+func formatRemarks(all []candidacy.Mark) string {
+	var words []string
+	for i, r := range all[:min(len(all), 2)] {
+		if i == 0 && len(all) > 1 && all[1].Note == r.Note {
+			r.Note = "" // show a shared note only once
+		}
+		words = append(words, strings.TrimSpace(tabular.Truncate(r.Name, cell.MaxCellWidth)+" "+status.Parenthesize(r.Note)))
+	}
+	return strings.Join(words, ", ") + human.AndMore(len(all)-len(words))
+}

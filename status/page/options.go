@@ -1,0 +1,150 @@
+package page
+
+import (
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"backhand/gossip/node"
+	"backhand/gossip/text/human"
+	"backhand/gossip/text/tabular"
+	"backhand/status"
+	"backhand/status/internal/cell"
+)
+
+// pageOptions selects what the page shows. All options are query parameters, so they work without
+// JavaScript and links can be shared.
+type pageOptions struct {
+	Layout          string           // "table", or "map" for the map with a single host's routes
+	Sort            string           // column key; a "-" prefix reverses the order
+	TablePage       string           // 1-based
+	ConditionFilter status.Condition // empty shows all
+	Search          string           // words that must all occur in name, farm, zone, address or state
+	Member          string           // the member whose details are open
+	Farm, Route     string           // whose flow the map shows
+	ExplainURL      string
+	ExpandedList    string // name of the list to show in full
+	Refresh         string // seconds between reloads without JavaScript; "0" pauses all updates
+}
+
+const (
+	defaultRefreshSeconds = "2" // short enough to reload before the page shows "No data"
+	maxRefreshSeconds     = 3600
+	maxExplainURLLen      = 2048
+)
+
+func (c *pageOptions) fieldsByParam() map[string]*string {
+	return map[string]*string{
+		"as": &c.Layout, "sort": &c.Sort, "page": &c.TablePage, "only": (*string)(&c.ConditionFilter), "find": &c.Search, "member": &c.Member, "url": &c.ExplainURL,
+		"farm": &c.Farm, "route": &c.Route, "all": &c.ExpandedList, "refresh": &c.Refresh,
+	}
+}
+
+// parsePageOptions reads the options from a query and ignores invalid values.
+func parsePageOptions(q url.Values) (c pageOptions) {
+	for name, field := range c.fieldsByParam() {
+		limit := 64
+		switch field {
+		case &c.ExplainURL, &c.Route:
+			limit = maxExplainURLLen
+		case &c.Member, &c.Farm:
+			limit = node.MaxName
+		}
+		*field = tabular.Truncate(human.Printable(q.Get(name)), limit)
+	}
+	if c.Layout != "table" {
+		c.Sort, c.TablePage = "", ""
+	}
+	if c.Layout != "table" && c.Layout != "map" {
+		c.Layout = ""
+	}
+	if !slices.Contains(cell.AllConditions(), c.ConditionFilter) {
+		c.ConditionFilter = ""
+	}
+	n, err := strconv.Atoi(c.Refresh)
+	c.Refresh = strconv.Itoa(n)
+	if err != nil || n < 0 || n > maxRefreshSeconds {
+		c.Refresh = ""
+	}
+	return c
+}
+
+// IsTable reports whether the members are shown as a table.
+func (c pageOptions) IsTable() bool { return c.Layout == "table" }
+
+// QueryWithout returns the options as a query, without the named one and those that it resets.
+func (c pageOptions) QueryWithout(name string) url.Values {
+	c.ExplainURL = ""
+	if name == "sort" || name == "only" || name == "find" {
+		c.TablePage = ""
+	}
+	q := url.Values{}
+	for key, field := range c.fieldsByParam() {
+		if *field != "" && key != name {
+			q.Set(key, *field)
+		}
+	}
+	return q
+}
+
+// LinkWith returns a link to the page with one option changed.
+func (c pageOptions) LinkWith(name, value string) string {
+	q := c.QueryWithout(name)
+	if value != "" {
+		q.Set(name, value)
+	}
+	return "?" + q.Encode()
+}
+
+// FlowLink returns a link to the map with the flow of a "farm" or a "route", or without a name, of
+// all requests.
+func (c pageOptions) FlowLink(kind, name string) string {
+	if c.IsTable() {
+		c.Layout, c.Sort, c.TablePage = "map", "", ""
+	}
+	c.Farm, c.Route = "", ""
+	return c.LinkWith(kind, name)
+}
+
+// memberLinkPrefix returns the link to a member's details, up to the member's name.
+func (c pageOptions) memberLinkPrefix() string {
+	if q := c.QueryWithout("member"); len(q) > 0 {
+		return "?" + q.Encode() + "&member="
+	}
+	return "?member="
+}
+
+// RefreshSeconds returns the reload interval for browsers without JavaScript, or "" for none. A
+// page with an explanation is not reloaded, so that it can be read.
+func (c pageOptions) RefreshSeconds() string {
+	switch {
+	case c.Refresh == "0", c.ExplainURL != "":
+		return ""
+	case c.Refresh == "":
+		return defaultRefreshSeconds
+	}
+	return c.Refresh
+}
+
+// RefreshesSlowly reports whether the viewer chose to let the page age between reloads.
+func (c pageOptions) RefreshesSlowly() bool {
+	return c.RefreshSeconds() != "1" && c.RefreshSeconds() != defaultRefreshSeconds
+}
+
+// matchesRow reports whether r passes the condition filter and the search.
+func (c *pageOptions) matchesRow(r *status.Row) bool {
+	if c.ConditionFilter != "" && r.Condition != c.ConditionFilter {
+		return false
+	}
+	if c.Search == "" {
+		return true
+	}
+	text := strings.ToLower(strings.Join([]string{r.Name, r.Farm, r.Zone, r.Address, string(r.State), r.State.Label()}, " "))
+	for word := range strings.FieldsSeq(strings.ToLower(c.Search)) {
+		if !strings.Contains(text, word) {
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,253 @@
+package page
+
+import (
+	"bytes"
+	"cmp"
+	"embed"
+	"fmt"
+	"html/template"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"backhand/gossip/finding"
+	"backhand/gossip/text/human"
+	"backhand/gossip/text/tabular"
+	"backhand/status"
+	"backhand/status/internal/cell"
+)
+
+// assets holds all files of the page, which loads nothing from other origins.
+//
+//go:embed *.tmpl style.css page.js icon.svg
+var assets embed.FS
+
+func parseTemplates() (*template.Template, error) {
+	t, err := template.New("page.html.tmpl").Funcs(template.FuncMap{
+		"clock": cell.FormatTimeOfDay, "dns": cell.DescribeDNSAddresses, "holder": cell.HolderText, "join": strings.Join, "number": human.Count, "percent": status.FormatPercent, "plural": human.Plural, "rate": status.FormatRate,
+		"brief": status.ShortenName, "cells": renderCells, "span": status.FormatSeconds, "since": cell.FormatSince, "count": func(n int) string { return human.Count(uint64(n)) },
+
+		"bad": isUnplanned, "lasted": cell.DurationText, "place": timelinePath, "fault": finding.Finding.ProblemText, "forHow": cell.FindingAgeText,
+		"headline": cell.ModeSummary, "herd": cell.HerdingClass, "k": cell.RequestsPerBeatText, "stream": chainFunnel, "farm": cell.FarmLabel,
+		"room": spareCapacityText, "charts": farmFiguresCharts, "word": func(state string) string { return status.State(state).Label() }, "ends": cell.ExpiryText,
+		"to": destinationsText, "levels": levelTimelineChart, "bars": utilizationBars, "commands": suggestedCommands, "copies": cell.DescribeCopies,
+		"census": cell.ClusterSummary, "remarks": formatRemarks, "when": cell.TimeText, "capital": cell.Capitalize,
+	}).ParseFS(assets, "*.tmpl")
+	if err != nil {
+		return nil, fmt.Errorf("page template: %w", err)
+	}
+	return t, nil
+}
+
+// cachedView is a View shared by several requests, with a cache of rendered HTML fragments.
+type cachedView struct {
+	status.View
+	createdAt  time.Time
+	pathPrefix string // the page's path here, and presumably on other nodes
+
+	// A page reads the details of its selected member and route from the history, which may be nil.
+	history          *status.History
+	configuredRoutes []status.Route // correspond to status.View.Routes, whose names may be redacted
+
+	mu        sync.Mutex
+	fragments map[fragmentKey]template.HTML
+}
+
+type fragmentKey struct {
+	name    string
+	options pageOptions
+}
+
+const maxCachedFragments = 64
+
+// page is the data passed to the templates.
+type page struct {
+	*cachedView
+	Options     pageOptions
+	Viewer      string
+	CanExplain  bool
+	Explanation *Explanation // nil unless requested
+
+	templates *template.Template
+}
+
+// render returns the complete page, or an error and no partial output.
+func (p page) render(t *template.Template) ([]byte, error) {
+	var b bytes.Buffer
+	p.templates = t
+	if err := t.Execute(&b, p); err != nil {
+		return nil, fmt.Errorf("page: %w", err)
+	}
+	return b.Bytes(), nil
+}
+
+// Fragment renders the named template and caches the escaped result for all viewers with the same
+// options, ignoring the selected member. The template must not call Fragment itself.
+func (p page) Fragment(name string) (template.HTML, error) {
+	p.Options.Member = ""
+	p.Options.ExplainURL = ""
+	p.Viewer = ""
+	p.Explanation = nil
+	key := fragmentKey{name, p.Options}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if done, ok := p.fragments[key]; ok {
+		return done, nil
+	}
+	var b strings.Builder
+	if err := p.templates.ExecuteTemplate(&b, name, p); err != nil {
+		return "", err
+	}
+	if p.fragments == nil || len(p.fragments) == maxCachedFragments {
+		p.fragments = map[fragmentKey]template.HTML{}
+	}
+	p.fragments[key] = template.HTML(b.String())
+	return p.fragments[key], nil
+}
+
+// IsStale reports whether the agent's own snapshot is out of date.
+func (p page) IsStale() bool { return p.Snapshot > status.MaxSnapshotAge.Seconds() }
+
+type link struct{ Text, Href string }
+
+// PeerLinks returns links to the status pages of a few other live agents, fronts first.
+func (p page) PeerLinks() (out []link) {
+	for _, front := range []bool{true, false} {
+		for i := 0; i < len(p.Rows) && len(out) < 4; i++ {
+			r := &p.Rows[i]
+			if r.Host == nil || r.Self || r.Direct || r.Untrusted || r.Address == "" || front != (r.Farm == "" || r.Host.Dispatched > 0) ||
+				(r.State != status.Up && r.State != status.Down && r.State != status.Draining) {
+				continue
+			}
+			to := url.URL{Scheme: "http", Host: r.Address, Path: p.pathPrefix}
+			if host, secure := strings.CutPrefix(r.Address, "https://"); secure {
+				to.Scheme, to.Host = "https", host
+			}
+			if l := (link{tabular.Truncate(r.Name, cell.MaxCellWidth), to.String()}); !slices.Contains(out, l) {
+				out = append(out, l)
+			}
+		}
+	}
+	return out
+}
+
+type conditionCount struct {
+	Condition status.Condition
+	N         int
+	Label     string
+}
+
+// ConditionCounts counts the hosts in each condition that occurs or is selected as the filter.
+func (p page) ConditionCounts() (out []conditionCount) {
+	n := map[status.Condition]int{}
+	silent := 0
+	for _, h := range p.groupByHost() {
+		n[h.Condition]++
+		if h.rows[0].State == status.Stale {
+			silent++
+		}
+	}
+	for _, c := range cell.AllConditions() {
+		label := cell.ConditionLabel(c)
+		if c == status.Lost && silent > 0 && silent == n[c] {
+			label = status.Stale.Label()
+		}
+		if n[c] > 0 || c == p.Options.ConditionFilter {
+			out = append(out, conditionCount{c, n[c], label})
+		}
+	}
+	return out
+}
+
+// MatchingRows returns the rows that match the filter and the search.
+func (p page) MatchingRows() (out []*status.Row) {
+	for i := range p.Rows {
+		if p.Options.matchesRow(&p.Rows[i]) {
+			out = append(out, &p.Rows[i])
+		}
+	}
+	return out
+}
+
+// MatchCount returns the number of the table's rows, or of the map's hosts, that match.
+func (p page) MatchCount() int {
+	if p.Options.IsTable() {
+		return len(p.MatchingRows())
+	}
+	return len(slices.DeleteFunc(p.groupByHost(), func(h *mapHost) bool { return h.FilteredOut }))
+}
+
+// truncatedList is the start of a list and the number of elements left out.
+type truncatedList[T any] struct {
+	List    []T
+	Omitted int
+}
+
+// truncateList keeps the first n elements, or all if the viewer has expanded the named list.
+func truncateList[T any](list []T, n int, c pageOptions, name string) truncatedList[T] {
+	if c.ExpandedList == name || len(list) <= n {
+		return truncatedList[T]{List: list}
+	}
+	return truncatedList[T]{list[:n], len(list) - n}
+}
+
+// Problems returns the verdict's problems. The first is the banner's.
+func (p page) Problems() []cell.Problem { return cell.GroupProblems(&p.cachedView.View) }
+
+// WarningCount returns the number of findings and warnings that ask for an action.
+func (p page) WarningCount() int {
+	isInformation := func(f finding.Finding) bool { return f.Level == finding.LevelWell }
+	return len(p.Warnings) + len(slices.DeleteFunc(slices.Concat(p.Findings, p.Outlook), isInformation))
+}
+
+// RecentEvents returns ongoing events and those of the last 15 minutes.
+func (p page) RecentEvents() truncatedList[status.Event] {
+	list := slices.Clone(p.Events)
+	if p.Options.ExpandedList != "events" {
+		list = slices.DeleteFunc(list, func(e status.Event) bool {
+			return !e.Until.IsZero() && p.Now.Sub(e.Until) > status.MaxHistorySteps*status.StepDuration
+		})
+		slices.SortStableFunc(list, func(a, b status.Event) int {
+			return cmp.Compare(status.BoolToFloat(b.Until.IsZero()), status.BoolToFloat(a.Until.IsZero()))
+		})
+		list = list[:min(len(list), 6)]
+	}
+	return truncatedList[status.Event]{list, len(p.Events) - len(list)}
+}
+
+// FindingsAndWarnings returns findings, risks and configuration warnings, worst first.
+func (p page) FindingsAndWarnings() truncatedList[finding.Finding] {
+	all := slices.Concat(p.Findings, p.Outlook)
+	for _, w := range p.Warnings {
+		all = append(all, finding.Finding{Kind: "warning", Text: w})
+	}
+	slices.SortStableFunc(all, func(a, b finding.Finding) int { return cmp.Compare(b.Level, a.Level) })
+	return truncateList(all, 12, p.Options, "findings")
+}
+
+// VisibleRoutes returns the first routes in configuration order, those with a farm first.
+func (p page) VisibleRoutes() truncatedList[status.RouteView] {
+	sorted := slices.SortedStableFunc(slices.Values(p.Routes), func(a, b status.RouteView) int {
+		return cmp.Compare(status.BoolToFloat(a.Farm == ""), status.BoolToFloat(b.Farm == ""))
+	})
+	return truncateList(sorted, 12, p.Options, "routes")
+}
+
+// VisibleCertificates returns the most urgent certificates.
+func (p page) VisibleCertificates() truncatedList[status.Certificate] {
+	return truncateList(cell.UrgentCertificates(&p.cachedView.View), cell.MaxCertificates, p.Options, "certificates")
+}
+
+var sharedTemplates = sync.OnceValues(parseTemplates)
+
+// Render returns the page for a view and the parameters of a request, without the details that
+// need the history.
+func Render(v status.View, query url.Values) ([]byte, error) {
+	tmpl, err := sharedTemplates()
+	if err != nil {
+		return nil, err
+	}
+	return page{cachedView: &cachedView{View: v, pathPrefix: DefaultPrefix}, Options: parsePageOptions(query), Viewer: v.Viewer}.render(tmpl)
+}

@@ -1,0 +1,2 @@
+// Package term draws a [status.View] as text, for "backhand status". It judges nothing.
+package term
