@@ -23,7 +23,7 @@ func TestClearTextFinding(t *testing.T) {
 	}{
 		{addr: public, remedy: "enforce gossip.keys"},
 		{addr: "[2001:db8::2]:80", gossip: config.Gossip{KeyMode: wire.Enforce}, remedy: "set tls = true"},
-		{addr: public, node: node.Node{Direct: true}, gossip: config.Gossip{TLS: true}, remedy: "these nodes only announce"},
+		{addr: public, node: node.Node{AnnounceOnly: true}, gossip: config.Gossip{TLS: true}, remedy: "these nodes only announce"},
 		{addr: public, gossip: config.Gossip{TLS: true}},
 		{addr: public, gossip: config.Gossip{ClearText: true}},
 		{addr: public, node: node.Node{TLS: true}},

@@ -70,7 +70,7 @@ var allowedImports = map[string]string{
 	"proxy/internal/urlmap":        "gossip/node proxy/h1 proxy/internal/headers proxy/internal/urlpath",
 
 	"proxy/internal/compression":  "proxy/h1 proxy/internal/headers proxy/internal/memory",
-	"proxy/errorpage":    "gossip/node proxy/h1 proxy/internal/headers",
+	"proxy/errorpage":             "gossip/node proxy/h1 proxy/internal/headers",
 	"proxy/internal/overload":     "gossip/node",
 	"proxy/internal/reloadpage":   "proxy/h1 proxy/internal/classify proxy/errorpage proxy/internal/headers",
 	"proxy/internal/classify":     "gossip/node proxy/h1 proxy/internal/headers",
@@ -111,7 +111,7 @@ var allowedImports = map[string]string{
 	"agent/internal/dnsmembers":     "gossip/node",
 	"agent/internal/deploy/rollout": "",
 	"agent/internal/sharedip":       "agent/internal/statedir gossip/node",
-	"gossip/text/spelling":       "",
+	"gossip/text/spelling":          "",
 	"agent/internal/statedir":       "agent/internal/upgrade gossip/node",
 	"agent/internal/tcptable":       "",
 	"agent/internal/upgrade":        "",
@@ -144,7 +144,7 @@ var allowedImports = map[string]string{
 	"agent/internal/mirror":    "agent/config agent/farm agent/internal/dnscache agent/internal/component gossip/node status status/athena",
 	"agent/internal/interop":   "agent/config agent/internal/upgrade agent/internal/listeners agent/internal/component gossip gossip/heartbeat gossip/node gossip/sampler status",
 
-	"agent/farm":                     "agent/internal/statedir gossip/node",
+	"agent/farm":           "agent/internal/statedir gossip/node",
 	"gossip/text/document": "gossip/text/spelling gossip/node",
 
 	"agent/internal/dnsfailover": "agent/config agent/internal/component agent/internal/dns01 agent/internal/outside gossip/doctor gossip/node status",

@@ -113,7 +113,7 @@ func (a *Agent) addDNSProgress(ctx context.Context, n *node.Node, s *control.Nod
 	var p dnsfailover.Progress
 	if n.ID == a.state.ID() {
 		p = redact.Value(a.config.Load(), a.dnsFailover.Progress())
-	} else if !n.Direct && !n.Untrusted && cluster.IsLive(n, time.Now()) {
+	} else if !n.AnnounceOnly && !n.Untrusted && cluster.IsLive(n, time.Now()) {
 		p, err = askNode[dnsfailover.Progress](ctx, a, n, dnsProgressMessage)
 	}
 	s.DNSWait, s.Warnings = human.Printable(p.Wait), append(s.Warnings, p.Warnings...)

@@ -133,7 +133,7 @@ func (a *Agent) sendFarmUpdates(now time.Time, errLog *component.ErrorLog) time.
 	notes, again := a.farmStore.Notes(now)
 	var err error
 	for _, n := range notes {
-		err = cmp.Or(err, a.gossip.Tell(n))
+		err = cmp.Or(err, a.gossip.SendNote(n))
 	}
 	if notes != nil {
 		errLog.Record(a.log, "cannot send farm and physical updates to the other agents; retrying", err)

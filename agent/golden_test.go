@@ -23,7 +23,7 @@ import (
 // recording adapts that data to the directory, the ports and the clock of a test.
 type recording struct {
 	t        *testing.T
-	release string // such as "1.10"
+	release  string // such as "1.10"
 	dir      string // replaces /mnt
 	stateDir string
 	ports    map[string]string

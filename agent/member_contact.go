@@ -48,16 +48,16 @@ func (a *Agent) verifyMember(ctx context.Context, m *node.Member) error {
 	cfg := a.config.Load()
 	f, server := config.Farm{Name: m.Farm}, m.URL
 	if m.Node != nil {
-		f.Reach.Identity, server = cfg.Node.Identity, &url.URL{Scheme: "https", Host: m.HostPort()}
+		f.Conns.Identity, server = cfg.Node.Identity, &url.URL{Scheme: "https", Host: m.HostPort()}
 	}
 	for i := range cfg.Farm {
 		if m.Node == nil && cfg.Farm[i].Name == m.Farm {
-			f.Reach = cfg.Farm[i].Reach
+			f.Conns = cfg.Farm[i].Conns
 		}
 	}
 	// A server that is known by its address gets each request's host as the TLS server name, and
 	// may reject a handshake without one. So only a failed connection shows that it is down.
-	if _, isIP := m.Addr(); isIP && f.Reach.Identity.ServerName == "" &&
+	if _, isIP := m.Addr(); isIP && f.Conns.Identity.ServerName == "" &&
 		m.Contact() == node.ContactUnverified {
 		return a.probeMember(ctx, m)
 	}

@@ -28,7 +28,7 @@ func (a *Agent) mirrorNow(ctx context.Context, req control.MirrorRequest) ([]con
 	}
 	ctx, cancel := context.WithTimeout(ctx, manualMirrorTimeout)
 	defer cancel()
-	updates, _ := a.farmStore.Said(0)
+	updates, _ := a.farmStore.Changes(0)
 	done := make([]control.Mirrored, len(targets))
 	var wg sync.WaitGroup
 	for i, conf := range targets {
@@ -66,7 +66,7 @@ func mirrorTargets(configured []config.Mirror, urls []string) (all []config.Mirr
 	return all, nil
 }
 
-func syncMirror(ctx context.Context, conf config.Mirror, set *mirror.Set, updates []node.Said) control.Mirrored {
+func syncMirror(ctx context.Context, conf config.Mirror, set *mirror.Set, updates []node.MirroredState) control.Mirrored {
 	m := control.Mirrored{To: conf.To.String(), Differences: []string{}}
 	for i := range updates {
 		if updates[i].Farm {

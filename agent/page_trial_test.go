@@ -25,7 +25,7 @@ func TestTryPagesFollowsRedirects(t *testing.T) {
 	}))
 	defer server.Close()
 	origin, _ := url.Parse(server.URL)
-	got := fmt.Sprint(agent.TryPages(t.Context(), healthcheck.OriginConfig{URL: origin}, []string{"/", "/cart", "/old", "/account", "/deleted", "/broken"}))
+	got := fmt.Sprint(agent.TryPages(t.Context(), healthcheck.Config{URL: origin}, []string{"/", "/cart", "/old", "/account", "/deleted", "/broken"}))
 	if want := "[/ /cart] [/old /account /deleted]"; got != want {
 		t.Errorf("the working and the dead pages are %s, want %s", got, want)
 	}

@@ -73,7 +73,7 @@ farm = "name"
 	// The server is no agent, so only the arrival of these requests counts.
 	_ = f.handler.Probe(t.Context(), &node.Member{Farm: "web", Node: peer})
 	mirror := config.Mirror{To: &url.URL{Scheme: "https", Host: addr.String(), Path: "/mirror"}, Identity: f.config.Load().Node.Identity}
-	_, _ = f.mirrors.SendOnce(t.Context(), mirror, []node.Said{{}})
+	_, _ = f.mirrors.SendOnce(t.Context(), mirror, []node.MirroredState{{}})
 	f.eventually(func() error {
 		f.get("/address")
 		f.get("/name")

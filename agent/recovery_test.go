@@ -239,7 +239,7 @@ farm = "secure"
 			"beats": !cfg.Gossip.Alone(), "hops": f.keys.acceptsHop(netip.MustParseAddr("127.0.0.1")),
 			"shared addresses": f.client().Call(t.Context(), http.MethodPost, "/addresses", struct{}{}, nil) == nil,
 			"cookie":           strings.Contains(string(body), signed), "engine": refused == nil, "mirror": told.Load(),
-			"TLS": code == http.StatusOK, "roots": !x509.NewCertPool().Equal(cfg.Serve[1].Reach.Identity.Roots),
+			"TLS": code == http.StatusOK, "roots": !x509.NewCertPool().Equal(cfg.Serve[1].Conns.Identity.Roots),
 			"according to the findings": len(missingResourceFindings(cfg, time.Now())) == 0,
 		} {
 			if is != open {

@@ -61,7 +61,7 @@ func (a *Agent) tryAgentTLS(ctx context.Context) string {
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	nodes := a.gossip.Matching(func(n *node.Node) bool { return cluster.IsLive(n, now) && !n.Direct && !n.TLS })
+	nodes := a.gossip.Matching(func(n *node.Node) bool { return cluster.IsLive(n, now) && !n.AnnounceOnly && !n.TLS })
 	names, cfg := make([]string, min(len(nodes), maxHandshakes)), ring.ClientTLS()
 	var wg sync.WaitGroup
 	for i := range names {

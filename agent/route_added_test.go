@@ -130,7 +130,7 @@ func (rt *additionTester) compare(before, after randomConfig, requests []testReq
 // guardedDestination returns "" if a rule refuses the request wherever it leads. If only the rules of
 // a rewrite's target do, it returns that destination.
 func (rt *additionTester) guardedDestination(q testRequest, destination string) string {
-	isOwn := func(m proxy.Met) bool {
+	isOwn := func(m proxy.AppliedRule) bool {
 		return (needsCredentials(m.Key) || m.Key == "answer") && !strings.Contains(m.From, ",")
 	}
 	if slices.ContainsFunc(rt.handler.Explain(rt.question(q)).Rules, isOwn) {

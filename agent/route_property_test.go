@@ -401,12 +401,12 @@ func (rt *routeTester) testConfig(c randomConfig, requests []testRequest) error 
 // match what explain predicted.
 func (rt *routeTester) compareWithExplanation(c randomConfig, o observation) error {
 	e, got := o.explained, o.anonymous
-	if slices.ContainsFunc(e.Rules, func(m proxy.Met) bool { return needsCredentials(m.Key) }) {
+	if slices.ContainsFunc(e.Rules, func(m proxy.AppliedRule) bool { return needsCredentials(m.Key) }) {
 		if got.destination != "" {
 			return fmt.Errorf("it reaches %s without credentials, despite %v", got.destination, e.Rules)
 		}
 		got = rt.send(o.testRequest, clientWithCredentials(0))
-	} else if slices.ContainsFunc(e.Rules, func(m proxy.Met) bool { return m.Key == "split" }) {
+	} else if slices.ContainsFunc(e.Rules, func(m proxy.AppliedRule) bool { return m.Key == "split" }) {
 		got = rt.send(o.testRequest, clientWithCredentials(0)) // the side depends on the address
 	}
 	want := testResponse{status: e.Status, location: e.Redirect}
@@ -477,7 +477,7 @@ func (rt *routeTester) checkExamples(c randomConfig, cfg *config.Config) (warned
 		}
 		client := clientWithCredentials(line-1, keys...)
 		client.header.Set("X-Forwarded-Proto", u.Scheme)
-		applies := func(m proxy.Met) bool { return routeNumber(m.From) == line-1 && slices.Contains(keys, m.Key) }
+		applies := func(m proxy.AppliedRule) bool { return routeNumber(m.From) == line-1 && slices.Contains(keys, m.Key) }
 		rt.examples++
 		if !slices.ContainsFunc(cookies, func(cookie string) bool {
 			q.cookie = cookie

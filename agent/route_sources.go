@@ -12,14 +12,14 @@ import (
 // presentExplanation redacts e. If cfg includes files, it first adds the file and line of each
 // route that e names.
 func presentExplanation(cfg *config.Config, e proxy.Explanation) proxy.Explanation {
-	var sources []proxy.Met
+	var sources []proxy.AppliedRule
 	for _, r := range cfg.Route {
 		if r.Source == "" {
 			continue
 		}
 		label := r.Label()
-		source := proxy.Met{Key: "defined in", Value: r.Source, From: "route " + label}
-		isOwn := func(m proxy.Met) bool {
+		source := proxy.AppliedRule{Key: "defined in", Value: r.Source, From: "route " + label}
+		isOwn := func(m proxy.AppliedRule) bool {
 			return m.From == source.From || strings.HasPrefix(m.From, source.From+", for the ")
 		}
 		if label == e.Route {

@@ -79,7 +79,7 @@ max_line = "1200B"
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := &proxy.Site{
+	want := &proxy.Settings{
 		StatusAllow: cfg.Status.Allow, Listeners: []proxy.Listener{{Name: cfg.Node.Address.String(), Port: cfg.Node.Address.Port()}},
 		StatusPath: "/backhand/", ClientIP: true, Via: true, Tries: 2, Protocols: []string{"mqtt"}, Connect: 1 * time.Second, ResponseHead: 2 * time.Second,
 		ResponseIdle: 3 * time.Second, Total: 4 * time.Second, TunnelIdle: 5 * time.Second, ClientHead: 6 * time.Second,
@@ -89,12 +89,12 @@ max_line = "1200B"
 		ForwardStatus: map[string]int{}, Fallbacks: map[string][]string{}, UnpinnedFarms: map[string]bool{}, UsesH2C: true,
 		NamedPages: map[string][]string{"web": {"/"}},
 	}
-	apart := cmpopts.IgnoreFields(proxy.Site{}, "SplitOverride", "Routes", "Origins", "Status", "Physicals", "Agents")
+	apart := cmpopts.IgnoreFields(proxy.Settings{}, "SplitOverride", "Routes", "Origins", "Status", "Physicals", "Agents")
 	if d := cmp.Diff(want, site, cmpopts.EquateComparable(netip.Prefix{}), apart); d != "" {
 		t.Errorf("(-want +got):\n%s", d)
 	}
-	r := site.Origins[0].Reach
-	if r != (proxy.Reach{ProxyProtocol: 2, Conns: 7, Queue: 2 * time.Second, Idle: 3 * time.Second}) {
+	r := site.Origins[0].Conns
+	if r != (proxy.ConnSettings{ProxyProtocol: 2, Conns: 7, Queue: 2 * time.Second, Idle: 3 * time.Second}) {
 		t.Errorf("unexpected connection settings for the origin: %+v", r)
 	}
 	x, y := site.Physicals["x"].TLS, site.Physicals["y"].TLS

@@ -67,7 +67,7 @@ func (s startupGate) waitForPeers(ctx context.Context) {
 				request, since = next, now
 			}
 			requested = now
-			_ = a.gossip.Tell(request) // gossip reports send errors as a finding
+			_ = a.gossip.SendNote(request) // gossip reports send errors as a finding
 		}
 		if now.Sub(start) >= limit || (known > 0 && now.Sub(since) >= discoveryQuietPeriod) {
 			a.waitForSnapshot() // on a busy host the snapshot may lag

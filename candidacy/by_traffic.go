@@ -121,7 +121,7 @@ func (t *trafficScorer) newScoring(req *Request) scoring {
 
 // activeRequests estimates the member's active requests from all fronts, plus byError's additions.
 func (s *scoring) activeRequests(m *node.Member) float64 {
-	at, busy, _, _, healthy := m.Live.Reckon(s.weight)
+	at, busy, _, _, healthy := m.Live.EstimateLoad(s.weight)
 	switch {
 	case healthy && s.now-at <= int64(reportedLoadTTL) && !s.farm.Uncertain:
 		return busy
@@ -337,7 +337,7 @@ func (t *trafficScorer) explain(req *Request, m *node.Member) string {
 	}
 	s := t.newScoring(req)
 	details := "this host's requests only"
-	if at, _, _, _, _ := m.Live.Reckon(1); at == math.MaxInt64 {
+	if at, _, _, _, _ := m.Live.EstimateLoad(1); at == math.MaxInt64 {
 		details = "measured on this host"
 	} else if at != 0 {
 		details = "reported " + time.Duration(s.now-at).Round(time.Millisecond).String() + " ago"

@@ -52,7 +52,7 @@ func TestIdleFarmIsSortedByItsBeats(t *testing.T) {
 		f := candidacytest.Cluster(text.String())
 		for _, m := range f.Members {
 			if m.Node != nil {
-				m.Node.Direct = draw("announces", 1) == 1
+				m.Node.AnnounceOnly = draw("announces", 1) == 1
 			}
 			burst, others, age := draw("burst", 20), draw("from other fronts", 50), draw("age", 5000)
 			if others > 0 {
@@ -140,7 +140,7 @@ func TestByBusyChildrenCountsEachRequestOnce(t *testing.T) {
 
 	takeSnapshot := withSnapshots("www1 workers=50 busy=1")
 	announcing := takeSnapshot().Members[0]
-	announcing.Node.Direct = true
+	announcing.Node.AnnounceOnly = true
 	announcing.Live.Start()
 	announcing.Live.Start()
 	check(takeSnapshot(), "1 busy + 2 active")

@@ -62,7 +62,7 @@ func generateFarm(seed uint64) *generatedFarm {
 		name := fmt.Sprint("m", i)
 		if i < nodes {
 			f.parts.Nodes = append(f.parts.Nodes, &node.Node{
-				ID: node.ID{byte(i + 1)}, Name: name, State: node.Up, Direct: direct,
+				ID: node.ID{byte(i + 1)}, Name: name, State: node.Up, AnnounceOnly: direct,
 				Heard: f.parts.Taken, Interval: time.Hour, Services: []node.Service{service},
 			})
 		} else {

@@ -247,7 +247,7 @@ func TestNotesTakeTheDirectPath(t *testing.T) {
 		told := make(chan string, 10)
 		a, b := lan.start(t, 1, nil), &agent{}
 		cfg := b.config(2, lan.open(2))
-		cfg.Told = func(_ node.ID, payload []byte, _ time.Time) error {
+		cfg.OnNote = func(_ node.ID, payload []byte, _ time.Time) error {
 			told <- string(payload)
 			return nil
 		}
@@ -255,7 +255,7 @@ func TestNotesTakeTheDirectPath(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		lan.setDrops(dropAll)
 		time.Sleep(5 * time.Second)
-		if err := a.Tell([]byte("claim")); err != nil {
+		if err := a.SendNote([]byte("claim")); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
@@ -280,7 +280,7 @@ func TestLargeBeatIsAnsweredWithinTheBoundOnBytes(t *testing.T) {
 			t.Errorf("the member was silent for %v", age)
 		}
 		for range 100 {
-			_ = member.Tell(make([]byte, gossip.MaxNote))
+			_ = member.SendNote(make([]byte, gossip.MaxNote))
 			time.Sleep(100 * time.Millisecond)
 		}
 		if sent := lan.takeUnicast(); sent[[2]byte{2, 1}].bytes > 3*sent[[2]byte{1, 2}].bytes {
@@ -443,7 +443,7 @@ func TestLargeClusterWithoutMulticast(t *testing.T) {
 					go func() { // the fronts claim a shared address
 						defer close(stop)
 						for range 4 * window {
-							_, _ = all[0].Tell([]byte("claim")), all[1].Tell([]byte("claim"))
+							_, _ = all[0].SendNote([]byte("claim")), all[1].SendNote([]byte("claim"))
 							time.Sleep(250 * time.Millisecond)
 						}
 					}()

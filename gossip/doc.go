@@ -9,7 +9,7 @@
 // # Notes
 //
 // A note is a one-off message to all other nodes about something other than the sender's own host
-// ([Gossiper.Tell], [Config.Told]). Notes use the same transports and authentication as beats. A
+// ([Gossiper.SendNote], [Config.OnNote]). Notes use the same transports and authentication as beats. A
 // note is accepted only once, and only from a node whose beats are being received, so the filters
 // for beats also apply to notes. Delivery is unreliable: senders must repeat important notes.
 //

@@ -317,4 +317,3 @@ func TestWatchedIsATransport(t *testing.T) {
 		return w
 	})
 }
-

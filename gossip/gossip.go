@@ -44,11 +44,11 @@ type Config struct {
 	// should do nothing slower than reading the host's metrics. The Gossiper fills in ID, Boot,
 	// Sequence, Interval, the versions and Stats.SendLate. Required.
 	Describe func(now time.Time) node.Node
-	// Told, if not nil, is called once for each accepted note, with its arrival time. payload is
-	// valid only during the call. Told runs concurrently on the transports' receive goroutines and
+	// OnNote, if not nil, is called once for each accepted note, with its arrival time. payload is
+	// valid only during the call. OnNote runs concurrently on the transports' receive goroutines and
 	// must not block. If it returns an error, the note is counted as malformed and the error is
 	// logged, subject to throttling.
-	Told func(from node.ID, payload []byte, at time.Time) error
+	OnNote func(from node.ID, payload []byte, at time.Time) error
 	// Log is the logger. If nil, nothing is logged.
 	Log *slog.Logger
 	// Rand is the source of jitter and must not be shared. If nil, a new one is created.

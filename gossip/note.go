@@ -20,13 +20,13 @@ const (
 	noteReplayWindow = 64
 )
 
-// Tell sends a note to all other nodes on all transports. payload must have 1 to MaxNote bytes and
+// SendNote sends a note to all other nodes on all transports. payload must have 1 to MaxNote bytes and
 // is not retained. Delivery is unreliable and new nodes miss earlier notes, so repeat important
 // ones.
 //
-// Before the first beat, or without transports, Tell sends nothing and returns nil, because no peer
+// Before the first beat, or without transports, SendNote sends nothing and returns nil, because no peer
 // would accept the note. It returns an error if sending fails on every transport.
-func (g *Gossiper) Tell(payload []byte) error {
+func (g *Gossiper) SendNote(payload []byte) error {
 	n := wire.Note{ID: g.cfg.ID, Boot: g.boot.Load(), Sequence: g.noteSequence.Add(1), Payload: payload}
 	b, err := wire.AppendNote(nil, &n, g.cluster, g.keys.Load())
 	if err != nil {
@@ -89,10 +89,10 @@ func (r *receiver) handleNote(b []byte, from netip.Addr) {
 	case Flood:
 		r.recordDrop(DropFlood, b, from, nil)
 	case Updated:
-		if g.cfg.Told == nil {
+		if g.cfg.OnNote == nil {
 			return
 		}
-		if err := g.cfg.Told(n.ID, n.Payload, now); err != nil {
+		if err := g.cfg.OnNote(n.ID, n.Payload, now); err != nil {
 			r.recordDrop(DropMalformed, b, from, fmt.Errorf("note from node %s: %w", n.ID.Short(), err))
 		}
 	default: // a clone is reported through its beats

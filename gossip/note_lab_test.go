@@ -53,7 +53,7 @@ func TestNotesBetweenHosts(t *testing.T) {
 		}
 		return nil
 	})
-	if err := all[0].Tell([]byte("none is")); err != nil {
+	if err := all[0].SendNote([]byte("none is")); err != nil {
 		t.Fatal(err)
 	}
 	lab.Eventually(t, 10*time.Second, func() error {

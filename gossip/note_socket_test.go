@@ -29,7 +29,7 @@ func startSocketNoteAgent(t *testing.T, n byte, accept []netip.Prefix, keys *wir
 	var err error
 	l.Gossiper, err = gossip.New(gossip.Config{
 		Cluster: t.Name(), ID: node.ID{0: 0xaa, 15: n}, Boot: 1, Interval: 100 * time.Millisecond, Accept: accept, Keys: keys,
-		Transports: transports, Told: l.inbox.receive,
+		Transports: transports, OnNote: l.inbox.receive,
 		Describe: func(time.Time) node.Node {
 			return node.Node{Name: fmt.Sprintf("www%d", n), State: node.Up, Addr: netip.MustParseAddrPort("127.0.0.1:80")}
 		},
@@ -73,7 +73,7 @@ func exchangeNotes(t *testing.T, all ...*socketNoteAgent) {
 	const notes = 20
 	for i := range notes {
 		for _, l := range all {
-			if err := l.Tell(fmt.Appendf(nil, "note %02d", i)); err != nil {
+			if err := l.SendNote(fmt.Appendf(nil, "note %02d", i)); err != nil {
 				t.Fatalf("www%d: %v", l.number, err)
 			}
 		}

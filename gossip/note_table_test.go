@@ -232,7 +232,7 @@ func sealedNotes(t testing.TB, keys *wire.Keyring, notes, size int) (list [][]by
 func newNoteReceiver(t testing.TB, told func([]byte) error) (r *receiver, keys *wire.Keyring) {
 	keys, beats := sealedBeats(t, 1, 1)
 	g := newReceivingGossiper(t, keys)
-	g.cfg.Told = func(_ node.ID, payload []byte, _ time.Time) error { return told(payload) }
+	g.cfg.OnNote = func(_ node.ID, payload []byte, _ time.Time) error { return told(payload) }
 	r = &receiver{g: g, parser: wire.NewParser(g.cluster)}
 	r.handleDatagram(beats[0], senderAddr)
 	g.table.nodes[id(1000)].receivedAt = time.Now().Add(time.Hour)
@@ -266,7 +266,7 @@ func TestInvalidNoteIsCounted(t *testing.T) {
 	}
 }
 
-// BenchmarkReceiveEncryptedNote measures decrypting a wire.Note and passing it to the Told
+// BenchmarkReceiveEncryptedNote measures decrypting a wire.Note and passing it to the OnNote
 // callback.
 func BenchmarkReceiveEncryptedNote(b *testing.B) {
 	for _, bc := range []struct {

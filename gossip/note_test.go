@@ -61,14 +61,14 @@ func startNoteAgent(t *testing.T, n byte, keys *wire.Keyring, transports ...goss
 	t.Helper()
 	l := &noteAgent{agent: &agent{}}
 	cfg := l.config(n, transports...)
-	cfg.Keys, cfg.Told = keys, l.inbox.receive
+	cfg.Keys, cfg.OnNote = keys, l.inbox.receive
 	l.run(t, cfg)
 	return l
 }
 
 func (l *noteAgent) sendNote(t *testing.T, text string) {
 	t.Helper()
-	if err := l.Tell([]byte(text)); err != nil {
+	if err := l.SendNote([]byte(text)); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -140,7 +140,7 @@ func TestAudienceCountsDatagrams(t *testing.T) {
 	})
 }
 
-// Each message sent with Tell must be delivered exactly once. The test sends over two networks that
+// Each message sent with SendNote must be delivered exactly once. The test sends over two networks that
 // both duplicate, delay and reorder datagrams. One of the networks also drops half of the
 // datagrams.
 func TestDuplicateNoteIsDeliveredOnce(t *testing.T) {
@@ -177,7 +177,7 @@ func TestTellRejects(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
 		a := startNoteAgent(t, 1, nil, network.Transport(address(1)))
 		for _, size := range []int{0, gossip.MaxNote + 1} {
-			if err := a.Tell(make([]byte, size)); err == nil || !strings.Contains(err.Error(), fmt.Sprint(size)) {
+			if err := a.SendNote(make([]byte, size)); err == nil || !strings.Contains(err.Error(), fmt.Sprint(size)) {
 				t.Errorf("%d bytes: got %v, want an error with the size", size, err)
 			}
 		}
@@ -188,7 +188,7 @@ func TestTellRejects(t *testing.T) {
 			}
 			return k
 		}())
-		if err := a.Tell([]byte("x")); err == nil || !strings.Contains(err.Error(), "different cluster") {
+		if err := a.SendNote([]byte("x")); err == nil || !strings.Contains(err.Error(), "different cluster") {
 			t.Errorf("with another cluster's keys: got %v, want a cluster mismatch error", err)
 		}
 	})
@@ -201,7 +201,7 @@ func TestTellDoesNotRetainPayload(t *testing.T) {
 		time.Sleep(time.Second)
 		network.Set(gossiptest.Conditions{Delay: 100 * time.Millisecond})
 		payload := []byte("app01 is down")
-		if err := a.Tell(payload); err != nil {
+		if err := a.SendNote(payload); err != nil {
 			t.Fatal(err)
 		}
 		clear(payload)
@@ -210,7 +210,7 @@ func TestTellDoesNotRetainPayload(t *testing.T) {
 	})
 }
 
-// Tell must return an error only if all transports fail. Tell must not log the failure, because the
+// SendNote must return an error only if all transports fail. SendNote must not log the failure, because the
 // code that sends beats already logs it.
 func TestTellWithNetworkDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -223,7 +223,7 @@ func TestTellWithNetworkDown(t *testing.T) {
 		a.sendNote(t, "by one of two")
 		b.inbox.mustReceive(t, "one transport down", "by one of two by 1")
 		links[1].send.Store(true)
-		if err := a.Tell([]byte("by none")); !errors.Is(err, errDown) {
+		if err := a.SendNote([]byte("by none")); !errors.Is(err, errDown) {
 			t.Errorf("both transports down: got %v, want errDown", err)
 		}
 		if c := a.Counters(); c.SendErrors != before.SendErrors+3 || c.Sent != before.Sent+1 {
@@ -245,7 +245,7 @@ func TestTellWithoutListeners(t *testing.T) {
 		alone := startNoteAgent(t, 2, nil)
 		synctest.Wait()
 		for when, g := range map[string]*gossip.Gossiper{"before Run": early, "without transports": alone.Gossiper} {
-			if err := g.Tell([]byte("x")); err != nil || g.Counters() != (gossip.Counters{}) {
+			if err := g.SendNote([]byte("x")); err != nil || g.Counters() != (gossip.Counters{}) {
 				t.Errorf("%s: got error %v, counters %+v; want nil and zeros", when, err, g.Counters())
 			}
 		}
@@ -254,7 +254,7 @@ func TestTellWithoutListeners(t *testing.T) {
 		time.Sleep(time.Second)
 		a.stop()
 		before := a.Counters()
-		if err := a.Tell([]byte("x")); err != nil || a.Counters() != before {
+		if err := a.SendNote([]byte("x")); err != nil || a.Counters() != before {
 			t.Errorf("after Run: got error %v, counters %+v; want nil and no change", err, a.Counters())
 		}
 	})
@@ -273,7 +273,7 @@ func TestNotesWithoutCallback(t *testing.T) {
 	})
 }
 
-// Errors from the Told callback must be counted. They are logged at most once a minute, with line
+// Errors from the OnNote callback must be counted. They are logged at most once a minute, with line
 // breaks escaped.
 func TestInvalidNotePayload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -308,7 +308,7 @@ func TestNotesAfterRestart(t *testing.T) {
 		cfg.Boot = 2000
 		again.run(t, cfg)
 		time.Sleep(time.Second)
-		if err := again.Tell([]byte("I am back")); err != nil {
+		if err := again.SendNote([]byte("I am back")); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
@@ -318,7 +318,7 @@ func TestNotesAfterRestart(t *testing.T) {
 	})
 }
 
-// It must be safe to call Tell from several goroutines while keys are reloaded and beats are sent.
+// It must be safe to call SendNote from several goroutines while keys are reloaded and beats are sent.
 func TestTellConcurrently(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(1)
@@ -332,7 +332,7 @@ func TestTellConcurrently(t *testing.T) {
 			}
 			wg.Go(func() {
 				for j := range 50 {
-					if err := a.Tell(fmt.Appendf(nil, "%d/%d", i, j)); err != nil {
+					if err := a.SendNote(fmt.Appendf(nil, "%d/%d", i, j)); err != nil {
 						t.Error(err)
 					}
 					time.Sleep(time.Millisecond)

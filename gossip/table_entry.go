@@ -84,7 +84,7 @@ func (e *tableEntry) applyNodeBlock(b *wire.Beat, from netip.Addr, at time.Time)
 	e.state = n.State
 	e.keyID = n.Key
 	e.tls = n.TLS
-	e.direct = n.Direct
+	e.direct = n.AnnounceOnly
 	e.name, e.acme = n.Name, n.ACME
 	e.diskFull = n.DiskFull
 	e.speed = n.Stats.Speed
@@ -164,7 +164,7 @@ func (e *tableEntry) dropDetail() {
 // fillSummary sets *n to the entry's summary fields, without farms.
 func (e *tableEntry) fillSummary(id node.ID, n *node.Node) {
 	*n = node.Node{
-		ID: id, Boot: e.lastBeat.boot, Sequence: e.lastBeat.sequence, Addr: e.addr, TLS: e.tls, Direct: e.direct, State: e.state,
+		ID: id, Boot: e.lastBeat.boot, Sequence: e.lastBeat.sequence, Addr: e.addr, TLS: e.tls, AnnounceOnly: e.direct, State: e.state,
 		Interval: e.interval, Stats: node.Stats{Speed: e.speed, Load1: e.load, Dispatched: e.dispatched},
 		Heard: e.receivedAt, SampleAge: e.sampleAge, From: e.from, Key: e.keyID, Keys: e.keys, Counts: e.reportsTraffic, Name: e.name, ACME: e.acme,
 		DiskFull: e.diskFull, Deploys: e.deploys, Deployment: e.deployment,

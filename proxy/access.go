@@ -15,7 +15,7 @@ import (
 )
 
 // newFilterSite returns the state of the filters of s. old is the previous site, or nil.
-func newFilterSite(s *Site, old *site, rates *rate.Table, now time.Time) *filter.Site {
+func newFilterSite(s *Settings, old *site, rates *rate.Table, now time.Time) *filter.Site {
 	if old == nil {
 		old = &site{shared: &filter.Site{HashSlots: htpasswd.NewHashLimiter(max(1, runtime.GOMAXPROCS(0)/2))}}
 	}

@@ -92,19 +92,19 @@ func TestListenerWithoutClientsServesOnlyHopsAndStatus(t *testing.T) {
 	})
 }
 
-func siteWith(t rapid.TB, hasOrigin bool, list ...route.Route) *Site {
+func siteWith(t rapid.TB, hasOrigin bool, list ...route.Route) *Settings {
 	routes, err := NewRoutes(list)
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &Site{Routes: routes, Listeners: []Listener{{Name: "a", Port: 80}, {Name: "b", Port: 443, TLS: true}}}
+	s := &Settings{Routes: routes, Listeners: []Listener{{Name: "a", Port: 80}, {Name: "b", Port: 443, TLS: true}}}
 	if hasOrigin {
 		s.Origins = []*Origin{newTestOrigin("web", "127.0.0.1:8080")}
 	}
 	return s
 }
 
-func explainerOf(s *Site) func(Question) Explanation {
+func explainerOf(s *Settings) func(Question) Explanation {
 	snap := node.NewSnapshot(node.Parts{Live: node.NewLiveSet()})
 	return New(Config{Snapshot: func() *node.Snapshot { return snap }}, s).Explain
 }

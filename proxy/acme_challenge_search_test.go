@@ -45,7 +45,7 @@ func startChallengeFarm(l *lab, behindAgents bool, responses []string) *atomic.I
 	if behindAgents {
 		l.addNode("front", frontAddr)
 		for i := range responses {
-			site := &Site{Origins: []*Origin{newTestOrigin("web", fmt.Sprintf("127.0.0.1:%d", 8000+i))}}
+			site := &Settings{Origins: []*Origin{newTestOrigin("web", fmt.Sprintf("127.0.0.1:%d", 8000+i))}}
 			addr := fmt.Sprintf("10.0.0.%d:80", 100+i)
 			l.net.SetBlackholed(addr, responses[i] == "hangs")
 			l.serveAgent(fmt.Sprint("m", i), addr, site)
@@ -141,8 +141,8 @@ func TestMissedChallengesDoNotCountAgainstTheOrigin(t *testing.T) {
 			l.addNode("www2", "10.0.0.3:80", "web")
 			l.serve(localOriginAddr, http.NotFoundHandler())
 			own := newTestOrigin("web", localOriginAddr)
-			l.serveAgent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{own}})
-			l.serveAgent("www2", "10.0.0.3:80", &Site{Origins: []*Origin{newTestOrigin("web", localOriginAddr)}})
+			l.serveAgent("www1", "10.0.0.2:80", &Settings{Origins: []*Origin{own}})
+			l.serveAgent("www2", "10.0.0.3:80", &Settings{Origins: []*Origin{newTestOrigin("web", localOriginAddr)}})
 			l.serveAgent("front", frontAddr, l.webSite("order www1 www2"))
 			for range 30 {
 				l.get(path)

@@ -59,7 +59,7 @@ func TestSlowClientsDoNotCountAsOriginLoad(t *testing.T) {
 			_, member := startTwoAgents(l)
 			l.serve("127.0.0.1:8081", respondAfterDelay(size, length))
 			own := newTestOrigin("web", "127.0.0.1:8081")
-			member.SetSite(&Site{Origins: []*Origin{own}})
+			member.SetSite(&Settings{Origins: []*Origin{own}})
 			c := l.conn(clientAddr, frontAddr)
 			write(t, c, "GET / HTTP/1.1\r\nHost: x\r\n\r\n")
 			res, err := http.ReadResponse(bufio.NewReader(c), nil)
@@ -91,7 +91,7 @@ func TestSlowOriginsCountAsLoad(t *testing.T) {
 			}
 		}))
 		own := newTestOrigin("web", localOriginAddr)
-		l.serveAgent("front", frontAddr, &Site{Origins: []*Origin{own}})
+		l.serveAgent("front", frontAddr, &Settings{Origins: []*Origin{own}})
 		l.get("/")
 		synctest.Wait()
 		if mu := own.Meter.Load(time.Now()).Mu; mu < 1.9 || mu > 2.3 {
@@ -133,7 +133,7 @@ func TestSlowReadersOverTCP(t *testing.T) {
 		h := New(Config{
 			Snapshot: func() *node.Snapshot { return snap },
 			Now:      func() time.Time { return time.Now().Add(time.Duration(later.Load())) },
-		}, &Site{Origins: []*Origin{own}, ClientIdle: time.Hour})
+		}, &Settings{Origins: []*Origin{own}, ClientIdle: time.Hour})
 		ln := serveLoopback(t, h)
 		c, err := net.Dial("tcp", ln.Addr().String())
 		if err != nil {
@@ -162,7 +162,7 @@ func TestSlowReadersOverTCP(t *testing.T) {
 }
 
 // serveLoopback serves clients on loopback until the test ends.
-func serveLoopback(t *testing.T, h *Handler) net.Listener {
+func serveLoopback(t *testing.T, h *Proxy) net.Listener {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -149,7 +149,7 @@ func TestEncodedSlashesOpenNoDestination(t *testing.T) {
 		explain := explainerOf(siteWith(t, false, list...))
 		destinationOf := func(path string) string {
 			e := explain(Question{Host: "x.test", Target: path, RouteOnly: true})
-			if e.Status != 0 || slices.ContainsFunc(e.Rules, func(m Met) bool { return m.Key == "allow" }) {
+			if e.Status != 0 || slices.ContainsFunc(e.Rules, func(m AppliedRule) bool { return m.Key == "allow" }) {
 				return ""
 			}
 			if e.To != "" {

@@ -17,7 +17,7 @@ func TestAnnouncedMemberWithoutKeepAliveLosesNoPost(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		const address, requests = "10.0.0.3:80", 10
 		l.addNode("front", frontAddr)
-		l.addNode("direct", address, "web").Direct = true
+		l.addNode("direct", address, "web").AnnounceOnly = true
 		var served atomic.Int64
 		l.serveConns(address, func(_ int, c net.Conn, r *bufio.Reader) {
 			if _, err := http.ReadRequest(r); err == nil {

@@ -13,10 +13,10 @@ import (
 
 const matrixServer = `{"m.server": "{host}:443"}` + "\n"
 
-func siteWithBodies(l *lab) *Site {
+func siteWithBodies(l *lab) *Settings {
 	responses := errorPageRules(l.t, "site", "4xx")
 	responses.Compress, responses.CompressMinSize = []string{"gzip"}, 1
-	return &Site{Responses: responses, Routes: l.routes(
+	return &Settings{Responses: responses, Routes: l.routes(
 		route.Route{Farm: "web", Chain: l.chain()},
 		route.Route{Path: "/matrix", Answer: 200, Rules: route.Rules{
 			Body: matrixServer, ContentType: "application/json",
@@ -108,7 +108,7 @@ func TestInvalidAnswerBodyIsRejected(t *testing.T) {
 func TestAnswerBodyKeepsAccessDigest(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		digest := func(body string) uint16 {
-			return (&Site{Listeners: []Listener{{}}, Routes: l.routes(
+			return (&Settings{Listeners: []Listener{{}}, Routes: l.routes(
 				route.Route{Farm: "web", Chain: l.chain()}, route.Route{Path: "/a", Answer: 403, Rules: route.Rules{Body: body}},
 			)}).AccessDigests()["web"]
 		}

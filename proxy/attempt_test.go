@@ -50,7 +50,7 @@ func TestRefusals(t *testing.T) {
 			served.Add(1)
 			fmt.Fprintf(w, "%s %d", r.Method, len(b))
 		}))
-		h := l.serveAgent("front", frontAddr, &Site{})
+		h := l.serveAgent("front", frontAddr, &Settings{})
 		post := func(body string) string {
 			return fmt.Sprintf("POST / HTTP/1.1\nHost: x\nContent-Length: %d\n\n%s", len(body), body)
 		}
@@ -107,8 +107,8 @@ func TestExpectContinue(t *testing.T) {
 		l.serveAgent("front", frontAddr, l.webSite("order down up"))
 		down := newTestOrigin("web", "127.0.0.1:8082")
 		down.Ready = func() (bool, string) { return false, "test" }
-		l.serveAgent("down", "10.0.0.2:80", &Site{Origins: []*Origin{down}})
-		l.serveAgent("up", "10.0.0.3:80", &Site{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8083")}})
+		l.serveAgent("down", "10.0.0.2:80", &Settings{Origins: []*Origin{down}})
+		l.serveAgent("up", "10.0.0.3:80", &Settings{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8083")}})
 		c := l.conn(clientAddr, frontAddr)
 		go func() {
 			_, _ = fmt.Fprint(c, "PUT / HTTP/1.1\r\nHost: x\r\nExpect: 100-continue\r\nContent-Length: 5\r\n\r\n")
@@ -148,7 +148,7 @@ func TestLocalOriginDown(t *testing.T) {
 		if got := l.send("POST / HTTP/1.1\nHost: x\nContent-Length: 2\n\nhi"); got.body != "p" || failed != 1 || l.outcome().Attempts != 2 {
 			t.Errorf("POST: got %d %q after %d attempts and %d reported failures", got.StatusCode, got.body, l.outcome().Attempts, failed)
 		}
-		h.SetSite(&Site{Routes: l.routes(route.Route{Farm: "web", Chain: l.chain("order front")}), Origins: s.Origins})
+		h.SetSite(&Settings{Routes: l.routes(route.Route{Farm: "web", Chain: l.chain("order front")}), Origins: s.Origins})
 		if got := l.get("/"); got.StatusCode != 502 || failed != 2 || l.outcome().Attempts != 1 {
 			t.Errorf("only member: got %d after %d attempts and %d reported failures", got.StatusCode, l.outcome().Attempts, failed)
 		}
@@ -190,7 +190,7 @@ func TestDialResultsAreRecorded(t *testing.T) {
 		}
 		down := newTestOrigin("web", "127.0.0.1:8080")
 		down.Ready = func() (bool, string) { return false, "" }
-		l.serveAgent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{down}})
+		l.serveAgent("www1", "10.0.0.2:80", &Settings{Origins: []*Origin{down}})
 		before := l.net.DialCount("10.0.0.2:80")
 		for range 3 {
 			if got := l.get("/"); got.StatusCode != 503 {
@@ -229,7 +229,7 @@ func TestClosedConnectionIsNotReused(t *testing.T) {
 		l.addNode("front", frontAddr, "own")
 		l.addNode("one", "10.0.0.2:80", "own")
 		own := newTestOrigin("own", "127.0.0.1:8080")
-		h := l.serveAgent("front", frontAddr, &Site{Origins: []*Origin{own}, Total: time.Second})
+		h := l.serveAgent("front", frontAddr, &Settings{Origins: []*Origin{own}, Total: time.Second})
 		near, far := net.Pipe()
 		defer near.Close()
 		dials := 0
@@ -485,7 +485,7 @@ func TestFailedDials(t *testing.T) {
 		l.net.SetBlackholed("10.0.0.63:80", true) // d4
 		l.addPhysical("tls", "p", "https://127.0.0.1:8443")
 		l.serve("127.0.0.1:8443", respondWithName("no TLS")) // the handshake fails
-		h := l.serveAgent("front", frontAddr, &Site{})
+		h := l.serveAgent("front", frontAddr, &Settings{})
 		for _, tc := range []struct {
 			what, farm string
 			chain      []string
@@ -499,7 +499,7 @@ func TestFailedDials(t *testing.T) {
 			{"the last member gets a longer connect timeout", "web", []string{"order d4"}, 504, 1, time.Second + pool.LastResortDialTimeout, "connect_timeout"},
 			{"a TLS handshake failure is a connect failure", "tls", nil, 502, 1, 0, "connect"},
 		} {
-			h.SetSite(&Site{Routes: l.routes(route.Route{Farm: tc.farm, Chain: l.chain(tc.chain...)})})
+			h.SetSite(&Settings{Routes: l.routes(route.Route{Farm: tc.farm, Chain: l.chain(tc.chain...)})})
 			got := l.get("/")
 			o := l.outcome()
 			if got.StatusCode != tc.status || o.Attempts != tc.attempts || o.Took != tc.took || o.Reason != tc.reason {
@@ -612,7 +612,7 @@ func TestDialWithoutLocalResources(t *testing.T) {
 			own := newTestOrigin("own", "127.0.0.1:8080")
 			blamed := 0
 			own.ConnectFailed = func() { blamed++ }
-			h := l.serveAgent("front", frontAddr, &Site{Origins: []*Origin{own}, Routes: l.routes(
+			h := l.serveAgent("front", frontAddr, &Settings{Origins: []*Origin{own}, Routes: l.routes(
 				route.Route{Path: "/", Farm: "web", Chain: l.chain("order one two")},
 				route.Route{Path: "/own", Farm: "own", Chain: l.chain("order front")},
 			)})
@@ -624,7 +624,7 @@ func TestDialWithoutLocalResources(t *testing.T) {
 				dials++
 				return nil, &net.OpError{Op: "dial", Err: lack}
 			}
-			h.SetSite(&Site{Origins: []*Origin{own}, Routes: h.site.Load().Routes, Connect: time.Minute}) // forces a new dial
+			h.SetSite(&Settings{Origins: []*Origin{own}, Routes: h.site.Load().Routes, Connect: time.Minute}) // forces a new dial
 			for i, target := range []string{"/", "/own"} {
 				got := l.get(target)
 				if got.StatusCode != 503 || got.Header.Get("Retry-After") != "1" || !strings.Contains(got.body, "out of file descriptors") {

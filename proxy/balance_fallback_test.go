@@ -30,7 +30,7 @@ func serveFallback(w http.ResponseWriter, r *http.Request) {
 
 // startFallbackFront starts a front for fallback tests. It has the farms web (members app1 and
 // app2) and spare (member spare1). A server at fallbackAddr serves the fallback URLs.
-func startFallbackFront(l *lab) *Handler {
+func startFallbackFront(l *lab) *Proxy {
 	l.addNode("front", frontAddr)
 	for i, name := range []string{"app1", "app2", "spare1"} {
 		addr := fmt.Sprintf("127.0.0.1:%d", 8081+i)
@@ -186,8 +186,8 @@ func TestForwardsGoBeforeWhenEmpty(t *testing.T) {
 		l.serve("127.0.0.1:8081", respondWithName("spare's own"))
 		l.serve(fallbackAddr, http.HandlerFunc(serveFallback))
 		own := []*Origin{newTestOrigin("web", "127.0.0.1:8080"), newTestOrigin("spare", "127.0.0.1:8081")}
-		site := func(empty string, steps ...string) *Site {
-			return &Site{Origins: own, Routes: l.routes(route.Route{Farm: "web", Chain: l.chain(steps...), WhenEmpty: empty})}
+		site := func(empty string, steps ...string) *Settings {
+			return &Settings{Origins: own, Routes: l.routes(route.Route{Farm: "web", Chain: l.chain(steps...), WhenEmpty: empty})}
 		}
 		h := l.serveAgent("front", frontAddr, site(""))
 		for _, tc := range []struct {
@@ -222,7 +222,7 @@ func TestForwardToACompleteURL(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
 		l.serve(fallbackAddr, http.HandlerFunc(echo))
-		s := &Site{Routes: l.routes(route.Route{Path: "/public", To: "/app", Farm: "web", Chain: l.chain()})}
+		s := &Settings{Routes: l.routes(route.Route{Path: "/public", To: "/app", Farm: "web", Chain: l.chain()})}
 		h := l.serveAgent("front", frontAddr, s)
 		const to = "http://" + fallbackAddr + "/a%20b//c/%2F?d=1;e=é f"
 		l.setView("front", []node.FarmInfo{farmInfo("web", stateOff, to, "")}, nil)
@@ -267,7 +267,7 @@ func TestForwardURLResponseIsNotRewritten(t *testing.T) {
 			w.WriteHeader(307)
 		}))
 		l.reg = candidacy.Builtin()
-		s := &Site{Routes: l.routes(route.Route{Path: "/public", To: "/app", Farm: "web", Chain: l.chain("addSession")})}
+		s := &Settings{Routes: l.routes(route.Route{Path: "/public", To: "/app", Farm: "web", Chain: l.chain("addSession")})}
 		l.serveAgent("front", frontAddr, s)
 		l.setView("front", []node.FarmInfo{farmInfo("web", stateOff, awayURL, "")}, nil)
 		got := l.get("/public/x")
@@ -375,7 +375,7 @@ func TestForwardToNodes(t *testing.T) {
 		l.farms = []node.FarmInfo{farmInfo("web", stateOff, "spare", "")}
 		l.serveAgent("front", frontAddr, l.webSite())
 		l.farms = []node.FarmInfo{farmInfo("spare", stateOff, awayURL, "")}
-		l.serveAgent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{newTestOrigin("spare", "127.0.0.1:8080")}})
+		l.serveAgent("www1", "10.0.0.2:80", &Settings{Origins: []*Origin{newTestOrigin("spare", "127.0.0.1:8080")}})
 		got := l.get("/a")
 		if got.StatusCode != 200 || !strings.HasPrefix(got.body, "GET /a\nHost: example.com\n") {
 			t.Errorf("got %d:\n%s", got.StatusCode, got.body)

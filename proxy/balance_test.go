@@ -41,7 +41,7 @@ func TestWhenEmpty(t *testing.T) {
 		{"503, healthy local origin", "503", true, true, 1, "503", "503"},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
-			s := &Site{Routes: l.routes(route.Route{Farm: "web", Chain: l.chain("none"), WhenEmpty: tc.whenEmpty})}
+			s := &Settings{Routes: l.routes(route.Route{Farm: "web", Chain: l.chain("none"), WhenEmpty: tc.whenEmpty})}
 			if tc.serves {
 				l.addNode("front", frontAddr, "web")
 				l.serve("127.0.0.1:8080", respondWithName("own"))
@@ -77,7 +77,7 @@ func TestWhenEmptyAnySpreadsRequests(t *testing.T) {
 		for i := range 4 {
 			l.addPhysical("web", fmt.Sprint("p", i), fmt.Sprintf("http://127.0.0.1:%d", 8081+i))
 		}
-		s := &Site{Routes: l.routes(route.Route{Farm: "web", Chain: l.chain("none"), WhenEmpty: "any"})}
+		s := &Settings{Routes: l.routes(route.Route{Farm: "web", Chain: l.chain("none"), WhenEmpty: "any"})}
 		h := l.serveAgent("front", frontAddr, s)
 		l.liveOf("web", "p2").ConnectFailed(time.Now())
 		got := map[string]int{}
@@ -160,7 +160,7 @@ func TestExplainLocalResponses(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "p", "http://127.0.0.1:8081")
 		own := newTestOrigin("api", "127.0.0.1:8080")
-		h := l.serveAgent("front", frontAddr, &Site{Routes: l.routes(
+		h := l.serveAgent("front", frontAddr, &Settings{Routes: l.routes(
 			route.Route{Path: "/go", Farm: "web", Chain: l.chain("redirect www.example")},
 			route.Route{Path: "/api", Farm: "api", Chain: l.chain()},
 			route.Route{Path: "/none", Farm: "web", Chain: l.chain("none")},
@@ -189,7 +189,7 @@ func TestChoosingAllocatesNothing(t *testing.T) {
 			l.addPhysical("web", fmt.Sprint("p", i), fmt.Sprintf("http://127.0.0.1:%d", 8081+i))
 		}
 		rs := l.routes(route.Route{Farm: "web", Chain: l.chain("shuffle")})
-		h := l.serveAgent("front", frontAddr, &Site{Routes: rs})
+		h := l.serveAgent("front", frontAddr, &Settings{Routes: rs})
 		snap, st, now := l.snapshot("front"), h.site.Load(), time.Now()
 		sc := h.getScratch()
 		sc.req.Method, sc.req.Host, sc.req.Path, sc.req.Client = "GET", "example.com", "/", netip.IPv4Unspecified()
@@ -239,7 +239,7 @@ func TestLastResortMembers(t *testing.T) {
 			if tc.listens {
 				l.serve("127.0.0.1:8081", respondWithName("q"))
 			}
-			l.serveAgent("front", frontAddr, &Site{Routes: l.routes(route.Route{Path: "/", Farm: "web", Chain: l.chain(), WhenEmpty: tc.whenEmpty})})
+			l.serveAgent("front", frontAddr, &Settings{Routes: l.routes(route.Route{Path: "/", Farm: "web", Chain: l.chain(), WhenEmpty: tc.whenEmpty})})
 			l.setView("front", []node.FarmInfo{farmInfo("web", node.Standing{}, "", tc.forward)}, map[string]node.Standing{"p": tc.p, "q": tc.q})
 			for range 5 {
 				got, o := l.send(sizedRequest("POST", 3)), l.outcome()
@@ -327,7 +327,7 @@ func TestLastResortOverAHop(t *testing.T) {
 					}
 				})
 			} else {
-				l.serveAgent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{own}})
+				l.serveAgent("www1", "10.0.0.2:80", &Settings{Origins: []*Origin{own}})
 			}
 
 			if got := l.get("/"); got.StatusCode != tc.status {
@@ -372,7 +372,7 @@ func TestFastFailuresDrawFewRequests(t *testing.T) {
 			for i, name := range names {
 				l.serve(originAt(i), worksOrFails(name != "bad"))
 				if tc.nodes {
-					l.serveAgent(name, agentAt(i), &Site{Origins: []*Origin{newTestOrigin("web", originAt(i))}})
+					l.serveAgent(name, agentAt(i), &Settings{Origins: []*Origin{newTestOrigin("web", originAt(i))}})
 				}
 			}
 			l.serveAgent("front", frontAddr, l.webSite(tc.chain...))
@@ -434,7 +434,7 @@ func TestRedirectsToMembers(t *testing.T) {
 		l.addPhysical("web", "app1.example", "https://app1.intern:8443")
 		l.addPhysical("web", "app2.example", "https://10.0.0.7")
 		l.addPhysical("web", "app3.example", "h2c://[2001:db8::8]")
-		h := l.serveAgent("front", frontAddr, &Site{})
+		h := l.serveAgent("front", frontAddr, &Settings{})
 		for _, tc := range []struct{ member, byIP, byName string }{
 			{"www1", "http://10.0.0.2", "http://www1.example"},
 			{"www2", "https://10.0.0.3", "https://www2.example"},

@@ -11,7 +11,7 @@ import (
 // SetBans makes the handler reject the clients for which find reports a banned network, on all
 // listeners and before routing. Hops, the channel and ACME challenges are exempt. find is called
 // concurrently for each request, and must not block. nil removes all bans. SetSite keeps them.
-func (h *Handler) SetBans(find func(client netip.Addr, now time.Time) (network netip.Prefix, isBanned bool)) {
+func (h *Proxy) SetBans(find func(client netip.Addr, now time.Time) (network netip.Prefix, isBanned bool)) {
 	if find == nil {
 		h.bans.Store(nil)
 		return

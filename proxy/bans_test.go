@@ -59,7 +59,7 @@ func TestBanAppliesToEveryRequest(t *testing.T) {
 			t.Errorf("a challenge got %d, and with a password %d", plain.StatusCode, withPassword.StatusCode)
 		}
 		e := front.Explain(Question{Host: "x", Target: "/web", Client: netip.MustParseAddr(clientAddr)})
-		if e.Status != 403 || !slices.Contains(e.Rules, Met{"ban", clientAddr + "/32", "backhand ban"}) {
+		if e.Status != 403 || !slices.Contains(e.Rules, AppliedRule{"ban", clientAddr + "/32", "backhand ban"}) {
 			t.Errorf("explain has the status %d and the rules %v", e.Status, e.Rules)
 		}
 		front.SetBans(nil)

@@ -33,7 +33,7 @@ func TestClientBehindAnotherProxy(t *testing.T) {
 			s := l.webSite()
 			s.Trusted, s.ClientHeader = []netip.Prefix{netip.MustParsePrefix(cdn + "/32")}, "CF-Connecting-IP"
 			s.Listeners = []Listener{{Name: "tls", BehindTLS: true}}
-			h := l.startFrontAndMember(s, Reach{})
+			h := l.startFrontAndMember(s, ConnSettings{})
 			l.listen(behindTLS, h, ServerConfig{Name: "tls"})
 			l.listen(proxied, h, ServerConfig{ProxyFrom: netip.Addr.IsValid})
 			c := l.conn(tc.from, tc.to)
@@ -51,7 +51,7 @@ func TestClientBehindAnotherProxy(t *testing.T) {
 func TestStatusPageChecksClientHeader(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		proxies := []netip.Prefix{netip.MustParsePrefix(clientAddr + "/32")}
-		l.serveAgent("front", frontAddr, &Site{
+		l.serveAgent("front", frontAddr, &Settings{
 			StatusPath: "/backhand/", Status: respondWithName("page"), StatusAllow: proxies,
 			Trusted: proxies, ClientHeader: "X-Client",
 		})
@@ -64,7 +64,7 @@ func TestStatusPageChecksClientHeader(t *testing.T) {
 
 func TestStatusPageNeedsTheProxyToBeAllowedToo(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.serveAgent("front", frontAddr, &Site{
+		l.serveAgent("front", frontAddr, &Settings{
 			StatusPath: "/backhand/", Status: respondWithName("page"), StatusAllow: networks("203.0.113.0/24"),
 			Trusted: networks(clientAddr + "/32"), ClientHeader: "X-Client",
 		})
@@ -86,7 +86,7 @@ func TestDisconnectCancelsLastRequest(t *testing.T) {
 					<-r.Context().Done()
 					close(cancelled)
 				}))
-				l.startFrontAndMember(l.webSite(), Reach{})
+				l.startFrontAndMember(l.webSite(), ConnSettings{})
 				c := l.conn(clientAddr, frontAddr)
 				write(t, c, "GET "+path+" "+version+"\r\nHost: x\r\n\r\n")
 				go func() { _, _ = io.Copy(io.Discard, c) }()
@@ -119,7 +119,7 @@ func TestHalfClosedClientReceivesFlowingResponse(t *testing.T) {
 				w.(http.Flusher).Flush()
 			}
 		}))
-		l.startFrontAndMember(l.webSite(), Reach{})
+		l.startFrontAndMember(l.webSite(), ConnSettings{})
 		client, server := net.Pipe()
 		l.net.Deliver(frontAddr, halfClosedConn{server, strings.NewReader("GET / HTTP/1.0\r\n\r\n")})
 		if got := l.read(client, "GET").body; len(got) != 10 {

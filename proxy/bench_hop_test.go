@@ -52,7 +52,7 @@ func newBenchHop(tb testing.TB, proof Proof) *benchProxy {
 	if err != nil {
 		tb.Fatal(err)
 	}
-	start := func(name string, ln net.Listener, s *Site) {
+	start := func(name string, ln net.Listener, s *Settings) {
 		snap := node.NewSnapshot(node.Parts{Taken: now, Self: idOf(name), Nodes: nodes, Live: node.NewLiveSet()})
 		h := New(Config{
 			Self: idOf(name), Snapshot: func() *node.Snapshot { return snap }, LocalAddr: addr(ln).Addr,
@@ -63,9 +63,9 @@ func newBenchHop(tb testing.TB, proof Proof) *benchProxy {
 		wg.Go(func() { _ = srv.Serve(ln) })
 		tb.Cleanup(func() { _ = srv.Close(); wg.Wait(); h.pools.CloseIdle() })
 	}
-	start("front", frontLn, &Site{Routes: routes})
+	start("front", frontLn, &Settings{Routes: routes})
 	own := &Origin{Farm: "web", URL: mustURL("http://" + server.Addr().String()), Meter: admit.NewMeter(4, now)}
-	start("www1", agentLn, &Site{Origins: []*Origin{own}})
+	start("www1", agentLn, &Settings{Origins: []*Origin{own}})
 	return newBenchClient(tb, frontLn.Addr().String())
 }
 

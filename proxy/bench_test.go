@@ -58,7 +58,7 @@ func newBenchWithRules(tb testing.TB, done func(*Outcome), rules route.Rules) *b
 	snap := node.NewSnapshot(node.Parts{Taken: time.Now(), Live: node.NewLiveSet(), Physicals: []node.Physical{
 		{Farm: "web", Name: "p", URL: mustURL("http://" + origin.Addr().String())},
 	}})
-	h := New(Config{Snapshot: func() *node.Snapshot { return snap }, Done: done}, &Site{Routes: routes})
+	h := New(Config{Snapshot: func() *node.Snapshot { return snap }, Done: done}, &Settings{Routes: routes})
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		tb.Fatal(err)

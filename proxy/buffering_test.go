@@ -52,13 +52,13 @@ func (c lateErrorConn) Write(p []byte) (int, error) {
 type bufferLab struct {
 	*lab
 	client *http.Transport
-	front  *Handler
+	front  *Proxy
 	busy   atomic.Int64 // for how long the web server worked on the last request
 }
 
 // inBufferLab runs the test with HTTP/1.1 and with HTTP/2, and checks that the buffers release all
 // their disk space.
-func inBufferLab(t *testing.T, site Site, server http.HandlerFunc, test func(*testing.T, *bufferLab)) {
+func inBufferLab(t *testing.T, site Settings, server http.HandlerFunc, test func(*testing.T, *bufferLab)) {
 	for _, version := range []string{"h1", "h2"} {
 		t.Run(version, func(t *testing.T) {
 			dir := t.TempDir()
@@ -82,7 +82,7 @@ func inBufferLab(t *testing.T, site Site, server http.HandlerFunc, test func(*te
 				s.BufferDir = dir + s.BufferDir
 				s.Routes = l.routes(route.Route{Farm: "web", Chain: l.chain(), Rules: route.Rules{Buffer: route.BufferBoth}},
 					route.Route{Path: "/unbuffered", Rules: route.Rules{Buffer: route.BufferNone}})
-				b.front = l.startFrontAndMember(&s, Reach{})
+				b.front = l.startFrontAndMember(&s, ConnSettings{})
 				test(t, b)
 				time.Sleep(time.Minute)
 				if files, _ := os.ReadDir(dir); len(files) > 0 || b.front.spool.Used() != 0 {
@@ -106,19 +106,19 @@ func TestRequestBuffering(t *testing.T) {
 		fmt.Fprint(w, r.ContentLength, bytes.Equal(got, body))
 	}
 	for name, tc := range map[string]struct {
-		site          Site
+		site          Settings
 		length        int64
 		want          string
 		held, finding bool
 	}{
-		"with length":            {Site{}, size, intact, false, false},
-		"chunked":                {Site{}, -1, intact, false, false},
-		"body limit":             {Site{BufferMax: size / 2}, size, intact, true, false},
-		"body limit, chunked":    {Site{BufferMax: size / 2}, -1, "proxy.buffer_max", false, false},
-		"total limit":            {Site{BufferTotal: size / 2}, size, intact, true, true},
-		"total limit, chunked":   {Site{BufferTotal: size / 2}, -1, "proxy.buffer_total", false, true},
-		"no directory":           {Site{BufferDir: "/missing"}, size, intact, true, true},
-		"max_body still applies": {Site{MaxBody: size / 2}, -1, "max_body", false, false},
+		"with length":            {Settings{}, size, intact, false, false},
+		"chunked":                {Settings{}, -1, intact, false, false},
+		"body limit":             {Settings{BufferMax: size / 2}, size, intact, true, false},
+		"body limit, chunked":    {Settings{BufferMax: size / 2}, -1, "proxy.buffer_max", false, false},
+		"total limit":            {Settings{BufferTotal: size / 2}, size, intact, true, true},
+		"total limit, chunked":   {Settings{BufferTotal: size / 2}, -1, "proxy.buffer_total", false, true},
+		"no directory":           {Settings{BufferDir: "/missing"}, size, intact, true, true},
+		"max_body still applies": {Settings{MaxBody: size / 2}, -1, "max_body", false, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBufferLab(t, tc.site, server, func(t *testing.T, b *bufferLab) {
@@ -142,8 +142,8 @@ func TestUploadOfUnknownLengthIsBufferedByDefault(t *testing.T) {
 		got, _ := io.ReadAll(r.Body)
 		fmt.Fprint(w, r.ContentLength, bytes.Equal(got, body))
 	}
-	inBufferLab(t, Site{BufferMax: 400_000}, server, func(t *testing.T, b *bufferLab) {
-		s := b.front.site.Load().Site
+	inBufferLab(t, Settings{BufferMax: 400_000}, server, func(t *testing.T, b *bufferLab) {
+		s := b.front.site.Load().Settings
 		s.Routes = b.routes(route.Route{Farm: "web", Chain: b.chain()},
 			route.Route{Path: "/streamed", Rules: route.Rules{Buffer: route.BufferNone}},
 			route.Route{Path: "/response", Rules: route.Rules{Buffer: route.BufferResponse}})
@@ -181,19 +181,19 @@ func TestResponseBuffering(t *testing.T) {
 		w.Header().Set(http.TrailerPrefix+"X-Sum", "7")
 	}
 	for name, tc := range map[string]struct {
-		site   Site
+		site   Settings
 		target string
 		held   bool
 	}{
-		"chunked":           {Site{}, "/", false},
-		"with length":       {Site{}, "/?Content-Length=2000000", false},
-		"broken":            {Site{}, "/broken", false},
-		"body limit":        {Site{BufferMax: size / 4}, "/", true},
-		"total limit":       {Site{BufferTotal: size / 4}, "/", true},
-		"no directory":      {Site{BufferDir: "/missing"}, "/", true},
-		"route opts out":    {Site{}, "/unbuffered", true},
-		"X-Accel-Buffering": {Site{}, "/?X-Accel-Buffering=no", true},
-		"event stream":      {Site{}, "/?Content-Type=text/event-stream", true},
+		"chunked":           {Settings{}, "/", false},
+		"with length":       {Settings{}, "/?Content-Length=2000000", false},
+		"broken":            {Settings{}, "/broken", false},
+		"body limit":        {Settings{BufferMax: size / 4}, "/", true},
+		"total limit":       {Settings{BufferTotal: size / 4}, "/", true},
+		"no directory":      {Settings{BufferDir: "/missing"}, "/", true},
+		"route opts out":    {Settings{}, "/unbuffered", true},
+		"X-Accel-Buffering": {Settings{}, "/?X-Accel-Buffering=no", true},
+		"event stream":      {Settings{}, "/?Content-Type=text/event-stream", true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBufferLab(t, tc.site, server, func(t *testing.T, b *bufferLab) {
@@ -221,7 +221,7 @@ func TestBufferedResponseIsNotDelayedAndCanBeCancelled(t *testing.T) {
 		_, _ = w.Write(make([]byte, 1<<20))
 		<-r.Context().Done()
 	}
-	inBufferLab(t, Site{}, server, func(t *testing.T, b *bufferLab) {
+	inBufferLab(t, Settings{}, server, func(t *testing.T, b *bufferLab) {
 		start := time.Now()
 		res, err := b.client.RoundTrip(newRequest(t, "GET", "/", nil))
 		if err != nil {
@@ -250,7 +250,7 @@ func TestBufferedRequestIsRetriedWhole(t *testing.T) {
 		l.addPhysical("web", "a", "http://"+originAt(0))
 		l.addPhysical("web", "b", "h2c://"+h2cAddr)
 		route := route.Route{Farm: "web", Chain: l.chain("order a b"), Rules: route.Rules{Buffer: route.BufferRequest}}
-		l.serveAgent("front", frontAddr, &Site{Routes: l.routes(route), BufferDir: t.TempDir()})
+		l.serveAgent("front", frontAddr, &Settings{Routes: l.routes(route), BufferDir: t.TempDir()})
 		text := fmt.Sprintf("%x", body)
 		for method, retried := range map[string]bool{"PUT": true, "POST": false} {
 			_, got := fetch(l.h2cClient(), newRequest(t, method, "/", strings.NewReader(text)))
@@ -267,7 +267,7 @@ func TestLateShortBodyGetsContentLength(t *testing.T) {
 	for _, header := range []string{"A: b", "TE: trailers", "Connection: upgrade\r\nUpgrade: h2c"} {
 		inLab(t, func(t *testing.T, l *lab) {
 			l.serve(localOriginAddr, http.HandlerFunc(echo))
-			l.startFrontAndMember(l.webSite(), Reach{})
+			l.startFrontAndMember(l.webSite(), ConnSettings{})
 			c := l.conn(clientAddr, frontAddr)
 			write(t, c, "POST / HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n"+header+"\r\n\r\n")
 			time.Sleep(200 * time.Millisecond)

@@ -96,7 +96,7 @@ func TestChromium(t *testing.T) {
 				if o.Err == nil {
 					protos <- strings.Clone(o.Proto)
 				}
-			}}, &Site{Routes: routes})
+			}}, &Settings{Routes: routes})
 			var cfg ServerConfig
 			if tc.scheme == "https" {
 				cert, _ := certtest.New(t)

@@ -38,7 +38,7 @@ var cloudflareNetworks = []netip.Prefix{
 // CloudflareNetworks returns the networks from which Cloudflare's proxy connects.
 func CloudflareNetworks() []netip.Prefix { return slices.Clone(cloudflareNetworks) }
 
-// cloudflareClientHeader is the Site.ClientHeader for Cloudflare.
+// cloudflareClientHeader is the Settings.ClientHeader for Cloudflare.
 const cloudflareClientHeader = "cf-connecting-ip"
 
 // isFromCloudflare reports whether a trusted peer is Cloudflare's proxy, or passes on its requests

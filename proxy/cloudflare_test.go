@@ -10,7 +10,7 @@ import (
 )
 
 func TestCloudflareIsTrustedOnlyForClientAndScheme(t *testing.T) {
-	site := func(l *lab) *Site {
+	site := func(l *lab) *Settings {
 		s := l.webSite()
 		s.Trusted = append(CloudflareNetworks(), netip.MustParsePrefix("198.51.100.9/32"))
 		s.Cloudflare, s.ClientHeader = true, "CF-Connecting-IP"

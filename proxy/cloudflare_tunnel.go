@@ -48,7 +48,7 @@ func (x *exchange) checkForTunnel() {
 	d.requests++
 }
 
-func (h *Handler) tunnelFindings(now time.Time) []finding.Finding {
+func (h *Proxy) tunnelFindings(now time.Time) []finding.Finding {
 	d := &h.tunnel
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -33,11 +33,11 @@ func TestRewriteAndResponseRulesAfterRetryOrHedge(t *testing.T) {
 					for i, behavior := range []string{tt.first, tt.second} {
 						addr := fmt.Sprintf("10.0.1.%d:80", i)
 						l.serve(addr, respondAfterWarmUp(behavior, text))
-						l.serveAgent(fmt.Sprint("m", i), agentAt(i), &Site{Origins: []*Origin{newTestOrigin("web", addr)}})
+						l.serveAgent(fmt.Sprint("m", i), agentAt(i), &Settings{Origins: []*Origin{newTestOrigin("web", addr)}})
 					}
 					rules := errorPageRules(t, "site", "5xx")
 					rules.InterceptErrors, rules.Compress = new(true), []string{"gzip"}
-					l.serveAgent("front", frontAddr, &Site{Responses: rules, BufferDir: t.TempDir(), Routes: l.routes(route.Route{
+					l.serveAgent("front", frontAddr, &Settings{Responses: rules, BufferDir: t.TempDir(), Routes: l.routes(route.Route{
 						PathRegex: `^/(.*)`, Farm: "web", To: "/v2/{path.1}?id={path.1}&{query}",
 						Chain: l.chain("order m0 m1"), Hedge: true, RetryOn: []int{503}, Rules: route.Rules{Buffer: buffer},
 					})})

@@ -31,8 +31,8 @@ func compressibleText(lines int) string {
 	return b.String()
 }
 
-func compressingSite(l *lab) *Site {
-	return &Site{
+func compressingSite(l *lab) *Settings {
+	return &Settings{
 		Responses: &route.ResponseRules{Compress: []string{"zstd", "gzip"}},
 		Routes: l.routes(route.Route{Farm: "web", Chain: l.chain()},
 			route.Route{Path: "/off", Rules: route.Rules{Responses: &route.ResponseRules{Compress: []string{}}}},
@@ -235,7 +235,7 @@ visit().then(s => { window.said = s }, e => { window.said = "failed: " + e });
 	}))
 	t.Cleanup(origin.Close)
 	snap := node.NewSnapshot(node.Parts{Live: node.NewLiveSet()})
-	h := New(Config{Snapshot: func() *node.Snapshot { return snap }}, &Site{
+	h := New(Config{Snapshot: func() *node.Snapshot { return snap }}, &Settings{
 		Origins:   []*Origin{{Farm: "web", URL: mustURL(origin.URL), Meter: admit.NewMeter(4, time.Now())}},
 		Responses: &route.ResponseRules{Compress: []string{coding}},
 	})

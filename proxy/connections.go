@@ -293,17 +293,17 @@ type connLimiter struct {
 }
 
 // SetRoom sets the limits that all servers share. By default there are none.
-func (h *Handler) SetRoom(r Room) {
+func (h *Proxy) SetRoom(r Room) {
 	h.connLimiter.limits.Store(&r)
 	h.connLimiter.streams.SetLimit(r.StreamMemory)
 	h.memory.SetTotal(r.Memory)
 }
 
 // DelayedStreams returns how many streams ever had to wait for Room.StreamMemory.
-func (h *Handler) DelayedStreams() int64 { return h.connLimiter.streams.Delayed() }
+func (h *Proxy) DelayedStreams() int64 { return h.connLimiter.streams.Delayed() }
 
 // Crowd returns the open connections of all servers, and how many ever had to wait for a slot.
-func (h *Handler) Crowd() (open int, waited int64) {
+func (h *Proxy) Crowd() (open int, waited int64) {
 	return int(h.connLimiter.open.Load()), h.connLimiter.totalWaits.Load()
 }
 
@@ -401,7 +401,7 @@ func (r *connLimiter) evictIdle() <-chan struct{} {
 }
 
 // canSplice reports whether every request in flight could have the two descriptors of a pipe.
-func (h *Handler) canSplice() bool {
+func (h *Proxy) canSplice() bool {
 	size := h.connLimiter.limits.Load()
 	return size == nil || size.Files == 0 || h.InFlight() <= size.Files/32
 }

@@ -15,7 +15,7 @@ import (
 // startFrontAtLimit starts a front that is at its connection limit for clients: of eight slots, one
 // is reserved for other agents and seven are in use. It returns the front and the seven client
 // connections. The second argument is the text that each client writes after connecting.
-func startFrontAtLimit(l *lab, sent string) (*Handler, []net.Conn) {
+func startFrontAtLimit(l *lab, sent string) (*Proxy, []net.Conn) {
 	l.addPhysical("web", "app", "http://10.0.0.9:80")
 	l.serve("10.0.0.9:80", respondWithName("app"))
 	site := l.webSite()
@@ -110,12 +110,12 @@ func TestConnectionLimitFromResources(t *testing.T) {
 
 // startFrontAndMember starts a front with the given site, and a member's agent that forwards to the
 // origin at localOriginAddr.
-func (l *lab) startFrontAndMember(front *Site, reach Reach) *Handler {
+func (l *lab) startFrontAndMember(front *Settings, reach ConnSettings) *Proxy {
 	l.addNode("front", frontAddr).Interval = time.Hour
 	l.addNode("member", agentAt(0), "web").Interval = time.Hour
 	own := newTestOrigin("web", localOriginAddr)
-	own.Reach = reach
-	l.serveAgent("member", agentAt(0), &Site{Origins: []*Origin{own}})
+	own.Conns = reach
+	l.serveAgent("member", agentAt(0), &Settings{Origins: []*Origin{own}})
 	return l.serveAgent("front", frontAddr, front)
 }
 
@@ -143,7 +143,7 @@ func TestOpenStreamsDoNotLockOutPages(t *testing.T) {
 				}[req.URL.Path])
 				_, _ = r.ReadByte()
 			})
-			l.startFrontAndMember(l.webSite(), Reach{Conns: tc.limit})
+			l.startFrontAndMember(l.webSite(), ConnSettings{Conns: tc.limit})
 			for i := range tc.streams {
 				c := l.conn(clientAddr, frontAddr)
 				write(t, c, []string{

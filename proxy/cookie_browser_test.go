@@ -46,7 +46,7 @@ func TestABrowserStaysWithItsMemberByHTTPAndHTTPS(t *testing.T) {
 		t.Fatal(err)
 	}
 	snap := node.NewSnapshot(node.Parts{Taken: time.Now(), Live: node.NewLiveSet(), Physicals: members})
-	h := New(Config{Snapshot: func() *node.Snapshot { return snap }}, &Site{Routes: routes})
+	h := New(Config{Snapshot: func() *node.Snapshot { return snap }}, &Settings{Routes: routes})
 	defer func() { _ = h.Drain(context.Background()) }()
 	cert, _ := certtest.New(t)
 	urls := map[string]string{}

@@ -21,7 +21,7 @@ import (
 
 // startEchoFarm starts a front whose farm web has the members app1 and app2, which both echo the
 // request. Without a routing cookie, requests go to app2.
-func startEchoFarm(l *lab) *Handler {
+func startEchoFarm(l *lab) *Proxy {
 	l.addNode("front", frontAddr)
 	for name, addr := range map[string]string{"app1": "127.0.0.1:8081", "app2": "127.0.0.1:8082"} {
 		l.serve(addr, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -85,7 +85,7 @@ func TestRoutingCookieReachesOnlyItsTarget(t *testing.T) {
 // Removing the routing cookie from a Cookie header must leave no stray separators.
 func TestRoutingCookieIsRemovedFromHeader(t *testing.T) {
 	x := &exchange{}
-	x.site = newSite(&Site{Cookie: testCookie()})
+	x.site = newSite(&Settings{Cookie: testCookie()})
 	for value, want := range map[string]string{
 		"athena=x; a=1":            "Cookie: a=1\r\n",
 		"athena=x;\t a=1;  b":      "Cookie: a=1;  b\r\n",
@@ -122,7 +122,7 @@ func TestCookieWithoutARoute(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr, "web")
 		l.serve(localOriginAddr, http.HandlerFunc(echo))
-		l.serveAgent("front", frontAddr, &Site{Origins: []*Origin{newTestOrigin("web", localOriginAddr)}, Cookie: testCookie()})
+		l.serveAgent("front", frontAddr, &Settings{Origins: []*Origin{newTestOrigin("web", localOriginAddr)}, Cookie: testCookie()})
 		for _, tc := range []struct {
 			value string
 			sees  bool
@@ -151,7 +151,7 @@ func TestCookieOverAHop(t *testing.T) {
 		s := l.webSite()
 		s.Cookie = testCookie()
 		l.serveAgent("front", frontAddr, s)
-		member := &Site{Origins: []*Origin{newTestOrigin("web", localOriginAddr)}, Cookie: NewCookie("athena", []byte("of-another-cluster"))}
+		member := &Settings{Origins: []*Origin{newTestOrigin("web", localOriginAddr)}, Cookie: NewCookie("athena", []byte("of-another-cluster"))}
 		l.serveAgent("www1", "10.0.0.2:80", member)
 		named, other := signedCookie(Stick, "www1"), signedCookie(Stick, "www2")
 		got := l.get("/", cookieHeader(named, other))
@@ -262,7 +262,7 @@ func TestUnrelatedCookiesAllocateNothing(t *testing.T) {
 	snap := node.NewSnapshot(node.Parts{Taken: time.Now(), Live: node.NewLiveSet(), Physicals: []node.Physical{
 		{Farm: "web", Name: "p", URL: mustURL("http://" + member.Addr().String())},
 	}})
-	h := New(Config{Snapshot: func() *node.Snapshot { return snap }, Done: func(*Outcome) {}}, &Site{Routes: routes, Cookie: testCookie()})
+	h := New(Config{Snapshot: func() *node.Snapshot { return snap }, Done: func(*Outcome) {}}, &Settings{Routes: routes, Cookie: testCookie()})
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -38,7 +38,7 @@ func cookieHeader(values ...string) string {
 
 // startCookieFarms starts a front with the farms web (app3, app2, app1, in order of preference) and
 // gold (gold2, gold1), and a server at fallbackAddr.
-func startCookieFarms(l *lab, change ...func(*Site)) *Handler {
+func startCookieFarms(l *lab, change ...func(*Settings)) *Proxy {
 	l.addNode("front", frontAddr)
 	for i, name := range []string{"app1", "app2", "app3", "gold1", "gold2"} {
 		addr := fmt.Sprintf("127.0.0.1:%d", 8081+i)
@@ -157,7 +157,7 @@ func TestCookiesThatNameAMember(t *testing.T) {
 
 func TestCookiesThatNameAFarm(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		startCookieFarms(l, func(s *Site) { s.Physicals = map[string]Reach{"bronze": {}} })
+		startCookieFarms(l, func(s *Settings) { s.Physicals = map[string]ConnSettings{"bronze": {}} })
 		gold := signedCookie(Move, "gold")
 		for _, tc := range []cookieCase{
 			{name: "the farm of the route", header: cookieHeader(signedCookie(Move, "web")), body: "app3", results: []string{"farm"}},
@@ -239,7 +239,7 @@ func repeat(s string, n int) (list []string) {
 // other agents.
 func TestRoutingCookieIsIgnoredIfNotConfigured(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		startCookieFarms(l, func(s *Site) { s.Cookie = nil })
+		startCookieFarms(l, func(s *Settings) { s.Cookie = nil })
 		(&cookieCase{name: "no cookie is configured", header: cookieHeader(signedCookie(Stick, "app1")), body: "app3"}).check(t, l)
 	})
 }
@@ -280,7 +280,7 @@ func TestCookiesAndConnectionsThatFail(t *testing.T) {
 // client even if its status is listed in retry_on.
 func TestCookiesAndRetries(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		startCookieFarms(l, func(s *Site) {
+		startCookieFarms(l, func(s *Settings) {
 			s.Routes = l.routes(route.Route{Path: "/", Farm: "web", Chain: l.chain("order app3 app1"), RetryOn: []int{503}})
 		})
 		l.serve("127.0.0.1:8088", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "busy", http.StatusServiceUnavailable) }))
@@ -311,7 +311,7 @@ func TestCookiesThatNameNodes(t *testing.T) {
 		l.serve("127.0.0.1:8080", respondWithName("the front's own"))
 		www1 := l.addNode("www1", "10.0.0.2:80", "web")
 		l.serve("127.0.0.1:8081", respondWithName("www1's own"))
-		l.serveAgent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8081")}})
+		l.serveAgent("www1", "10.0.0.2:80", &Settings{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8081")}})
 		l.addPhysical("web", "app1", "http://127.0.0.1:8082")
 		l.serve("127.0.0.1:8082", respondWithName("app1"))
 		s := l.webSite("order app1")
@@ -355,7 +355,7 @@ func TestExplainCookies(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		h := startCookieFarms(l)
 		type told struct {
-			Orders []Ordered
+			Orders []CookieEffect
 			Bound  bool
 			Chosen string
 			Status int
@@ -371,26 +371,26 @@ func TestExplainCookies(t *testing.T) {
 		}{
 			{"no cookie", nil, nil, told{Chosen: "app3", Steps: 1}},
 			{"stick", []string{signedCookie(Stick, "app1")}, nil, told{
-				Orders: []Ordered{{Stick, "app1", until, "stick", "the request goes to this member regardless of its state"}}, Bound: true, Chosen: "app1",
+				Orders: []CookieEffect{{Stick, "app1", until, "stick", "the request goes to this member regardless of its state"}}, Bound: true, Chosen: "app1",
 			}},
 			{"stick, down", []string{signedCookie(Stick, "app1")}, app1State(stateDown), told{
-				Orders: []Ordered{{Stick, "app1", until, "stick", "the request goes to this member regardless of its state"}}, Bound: true,
+				Orders: []CookieEffect{{Stick, "app1", until, "stick", "the request goes to this member regardless of its state"}}, Bound: true,
 				Status: 503, Answer: pinnedUnavailableText,
 			}},
 			{"stay, down", []string{signedCookie(Stay, "app1")}, app1State(stateDown), told{
-				Orders: []Ordered{{
+				Orders: []CookieEffect{{
 					Stay, "app1", until, "moved",
 					"the member or its farm is unavailable, so the request is balanced as if it had no cookie",
 				}}, Chosen: "app3", Steps: 1,
 			}},
 			{"a farm, and garbage", []string{"x", signedCookie(Move, "gold")}, nil, told{
-				Orders: []Ordered{
+				Orders: []CookieEffect{
 					{Result: "malformed", Why: "ignored: the format is not v1.DO.EXPIRES.TARGET.MAC"},
 					{Move, "gold", until, "farm", "the request goes to this farm"},
 				}, Chosen: "gold2", Steps: 1,
 			}},
 			{"a name with terminal control characters", []string{signedCookie(Stick, "a\x1b[m\u202e")}, nil, told{
-				Orders: []Ordered{{Stick, "a\ufffd[m\ufffd", until, "no_member", "ignored: the farm has no member with that name"}},
+				Orders: []CookieEffect{{Stick, "a\ufffd[m\ufffd", until, "no_member", "ignored: the farm has no member with that name"}},
 				Chosen: "app3", Steps: 1,
 			}},
 		} {
@@ -429,7 +429,7 @@ func TestCookiePrefersAvailableMemberOfSameName(t *testing.T) {
 			want := ""
 			for id, addr := range map[string]string{"node-a": "10.0.0.8:80", "node-b": "10.0.0.9:80"} {
 				n := l.addNode(id, addr, "web")
-				n.Name, n.Direct = "www1", true
+				n.Name, n.AnnounceOnly = "www1", true
 				if id == tc.left {
 					n.State = node.Leaving
 				} else {

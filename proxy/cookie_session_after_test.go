@@ -60,7 +60,7 @@ func TestOnlyClientsWithASessionArePinned(t *testing.T) {
 			want: withScope("lax", "Path=/; Max-Age=9; SameSite=Strict; HttpOnly"),
 		},
 	} {
-		site := func(l *lab) *Site {
+		site := func(l *lab) *Settings {
 			l.reg = candidacy.Builtin()
 			return l.webSite("bySession", "byRandom", "addSession "+tc.step+" after=PHPSESSID,connect.sid")
 		}

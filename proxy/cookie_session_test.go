@@ -357,7 +357,7 @@ func TestMembersDoNotSeeOurCookieUnderTheirName(t *testing.T) {
 	} {
 		for _, hopped := range []bool{false, true} {
 			x := &exchange{}
-			x.site = newSite(&Site{Routes: routes, Cookie: testCookie()})
+			x.site = newSite(&Settings{Routes: routes, Cookie: testCookie()})
 			want := row.want
 			if hopped {
 				x.hop, want = &x.parsedHop, row.overHop

@@ -18,11 +18,11 @@ import (
 
 // Copies returns the current counts. Call it regularly, because it also frees expired copies, and
 // notices a site that has been locked.
-func (h *Handler) Copies() route.CopyStats { return h.copies.Stats() }
+func (h *Proxy) Copies() route.CopyStats { return h.copies.Stats() }
 
 // CopiesOf returns the number of a farm's copies for a host name, with and without "www.", as of
 // the last call of Copies.
-func (h *Handler) CopiesOf(farm, host string) int { return h.copies.CountSite(farm, host) }
+func (h *Proxy) CopiesOf(farm, host string) int { return h.copies.CountSite(farm, host) }
 
 // keepsCopies reports whether the admitted request's route has keep_copies.
 func (x *exchange) keepsCopies() bool { return x.rules != nil && x.rules.KeepCopies > 0 }
@@ -61,7 +61,7 @@ func (x *exchange) describeForCopies(farm *node.Farm) copies.Request {
 	}
 }
 
-func (h *Handler) describeFarmByName(name string) copies.FarmState {
+func (h *Proxy) describeFarmByName(name string) copies.FarmState {
 	return describeFarm(h.site.Load().farmOf(h.cfg.Snapshot(), name), h.cfg.Now())
 }
 

@@ -28,7 +28,7 @@ func inCrowdedSite(t *testing.T, app http.HandlerFunc, test func(*testing.T, *co
 	t.Helper()
 	inLab(t, func(t *testing.T, l *lab) {
 		site := l.copyingSite(nil)
-		site.Physicals = map[string]Reach{"web": {Conns: 1, Queue: 3 * time.Second}}
+		site.Physicals = map[string]ConnSettings{"web": {Conns: 1, Queue: 3 * time.Second}}
 		s := startCopiedSite(l, site, startStaticServer)
 		s.run(after(250*time.Millisecond, app))
 		test(t, s)
@@ -150,9 +150,9 @@ func TestCrowdGetsAPageThatNamesItsHost(t *testing.T) {
 					edit(l, r)
 					r.Chain = l.chain("auto")
 				})
-				site.Physicals = map[string]Reach{"web": {Conns: 1, Queue: 3 * time.Second}}
+				site.Physicals = map[string]ConnSettings{"web": {Conns: 1, Queue: 3 * time.Second}}
 				var maker, broken atomic.Int32
-				s := startCopiedSite(l, site, func(l *lab, front *Site) {
+				s := startCopiedSite(l, site, func(l *lab, front *Settings) {
 					for host := int32(1); host <= 3; host++ {
 						addr := fmt.Sprint("10.0.9.", host, ":80")
 						l.addPhysical("web", fmt.Sprint("p", host), "http://"+addr)

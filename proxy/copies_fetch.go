@@ -17,7 +17,7 @@ const copyFetch = "fetch"
 
 // startFetch runs the handler's own requests for copies. They count as in flight, so Drain waits
 // for the goroutine.
-func (h *Handler) startFetch(f *copies.Fetch) {
+func (h *Proxy) startFetch(f *copies.Fetch) {
 	h.fetches.Add(2) // the goroutine and its request
 	h.inFlight.begin()
 	go func() {
@@ -28,7 +28,7 @@ func (h *Handler) startFetch(f *copies.Fetch) {
 }
 
 // runFetch sends the request like a new client's, so that all routes and access rules apply.
-func (h *Handler) runFetch(f *copies.Fetch) (r copies.Result) {
+func (h *Proxy) runFetch(f *copies.Fetch) (r copies.Result) {
 	defer func() {
 		if p := recover(); p != nil {
 			h.cfg.Log.Error("panic while fetching a copy", "panic", p, "stack", string(debug.Stack()))
@@ -63,7 +63,7 @@ func (x *exchange) findMemberForFetch(snap *node.Snapshot) *node.Member {
 	return nil
 }
 
-// appendCopierAddress appends Site.ClientHeader, unless every request gets that header. A web server
+// appendCopierAddress appends Settings.ClientHeader, unless every request gets that header. A web server
 // that reads it would otherwise take the handler's own request for a local one.
 func (x *exchange) appendCopierAddress(b []byte) []byte {
 	switch name := x.site.ClientHeader; {

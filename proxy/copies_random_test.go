@@ -63,8 +63,8 @@ type copyTrial struct {
 	secrets map[string][]string
 
 	sitemaps  []route.Sitemap
-	site      *Site  // of the front
-	front     string // its name and address change with a restart
+	site      *Settings // of the front
+	front     string    // its name and address change with a restart
 	frontAddr string
 
 	appMu     sync.Mutex
@@ -90,7 +90,7 @@ func newCopyTrial(l *lab, seed uint64) *copyTrial {
 		l.addPhysical("web", "p", "http://"+localOriginAddr)
 	} else {
 		l.addNode("member", agentAt(0), "web").Interval = time.Hour
-		l.serveAgent("member", agentAt(0), &Site{Origins: []*Origin{newTestOrigin("web", localOriginAddr)}})
+		l.serveAgent("member", agentAt(0), &Settings{Origins: []*Origin{newTestOrigin("web", localOriginAddr)}})
 	}
 	c.front, c.frontAddr = "front", frontAddr
 	if seed%3 != 0 {
@@ -98,7 +98,7 @@ func newCopyTrial(l *lab, seed uint64) *copyTrial {
 	}
 	cert := certtest.SelfSigned(l.t, "example.com")
 	for name, addr := range map[string]string{"front": frontAddr, "twin": twinAddr, "restarted": restartedAddr} {
-		h := l.serveAgent(name, addr, &Site{})
+		h := l.serveAgent(name, addr, &Settings{})
 		l.listen(strings.Replace(addr, ":80", securedPort, 1), h, ServerConfig{Name: "tls", TLS: &tls.Config{Certificates: []tls.Certificate{cert}}})
 		l.t.Cleanup(func() { _ = h.Drain(context.Background()) })
 	}

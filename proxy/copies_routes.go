@@ -18,7 +18,7 @@ import (
 
 // routeAnonymous routes the handler's own request for k without sending it. The result has no Keep
 // unless the request is admitted to a route with copies. status is set if it is not admitted.
-func (h *Handler) routeAnonymous(k copies.Key) (to copies.Destination, status int) {
+func (h *Proxy) routeAnonymous(k copies.Key) (to copies.Destination, status int) {
 	x := h.newExchange()
 	defer x.release()
 	x.connInfo, x.isExplain = newCopierConn(k, copies.AnonymousAddr, netip.AddrPort{}), true
@@ -42,7 +42,7 @@ func (h *Handler) routeAnonymous(k copies.Key) (to copies.Destination, status in
 
 // findKeep implements copies.Options.Keep. A maintenance page hides whether a copy could still be
 // fetched, so the reload that removes the page decides.
-func (h *Handler) findKeep(k copies.Key, before time.Duration) time.Duration {
+func (h *Proxy) findKeep(k copies.Key, before time.Duration) time.Duration {
 	switch to, status := h.routeAnonymous(k); {
 	case status == http.StatusServiceUnavailable && h.site.Load().hasCopies:
 		return before
@@ -53,12 +53,12 @@ func (h *Handler) findKeep(k copies.Key, before time.Duration) time.Duration {
 }
 
 // isNamedPage implements copies.Options.IsNamed.
-func (h *Handler) isNamedPage(k copies.Key) bool {
+func (h *Proxy) isNamedPage(k copies.Key) bool {
 	return k.IsPage && slices.Contains(h.site.Load().NamedPages[k.Farm], k.Target)
 }
 
 // locateURL implements copies.Options.Locate.
-func (h *Handler) locateURL(u *url.URL, isPage bool) copies.Destination {
+func (h *Proxy) locateURL(u *url.URL, isPage bool) copies.Destination {
 	s := h.site.Load()
 	host := strings.ToLower(u.Host)
 	if port := u.Port(); port == "80" || port == "443" {

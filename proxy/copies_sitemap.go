@@ -9,13 +9,13 @@ import (
 	"backhand/proxy/route"
 )
 
-// ReadSitemap reads a sitemap at once, by the rules of [Handler.RenewCopies], and fetches no page.
+// ReadSitemap reads a sitemap at once, by the rules of [Proxy.RenewCopies], and fetches no page.
 // It shares the memory with a number of others. If it has no hosts, those of all URLs count. get
 // requests a file without following redirects.
 //
 // ReadSitemap calls visit for each URL that a file lists, with the reason why that would get no
 // copy, or "". It returns why the sitemap could not be used, or not all of it, or else "".
-func (h *Handler) ReadSitemap(m route.Sitemap, others int, get func(*url.URL) (*http.Response, error), visit func(file, page *url.URL, skip string)) (problem string) {
+func (h *Proxy) ReadSitemap(m route.Sitemap, others int, get func(*url.URL) (*http.Response, error), visit func(file, page *url.URL, skip string)) (problem string) {
 	walk, isListed, urls, used := sitemap.NewWalk(m.Hosts, m.Path), map[string]bool{}, 0, 0
 	add := func(e sitemap.Entry) {
 		if walk.Add(e) {

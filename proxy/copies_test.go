@@ -32,7 +32,7 @@ const (
 // copiedSite is a front with keep_copies, and an application whose behavior tests replace.
 type copiedSite struct {
 	*lab
-	front   *Handler
+	front   *Proxy
 	app     atomic.Pointer[http.HandlerFunc]
 	visits  atomic.Int32 // requests of clients that have reached the application
 	fetches atomic.Int32
@@ -80,15 +80,15 @@ func after(wait time.Duration, h http.HandlerFunc) http.HandlerFunc {
 	}
 }
 
-func (l *lab) copyingSite(edit func(*route.Route)) *Site {
+func (l *lab) copyingSite(edit func(*route.Route)) *Settings {
 	r := route.Route{Farm: "web", Chain: l.chain(), Rules: route.Rules{KeepCopies: 24 * time.Hour}}
 	if edit != nil {
 		edit(&r)
 	}
-	return &Site{Routes: l.routes(r)}
+	return &Settings{Routes: l.routes(r)}
 }
 
-func startCopiedSite(l *lab, site *Site, start func(*lab, *Site)) *copiedSite {
+func startCopiedSite(l *lab, site *Settings, start func(*lab, *Settings)) *copiedSite {
 	s := &copiedSite{lab: l}
 	s.run(servePath)
 	l.serve(localOriginAddr, s)
@@ -98,7 +98,7 @@ func startCopiedSite(l *lab, site *Site, start func(*lab, *Site)) *copiedSite {
 	return s
 }
 
-func startStaticServer(l *lab, front *Site) {
+func startStaticServer(l *lab, front *Settings) {
 	l.addPhysical("web", "p", "http://"+localOriginAddr)
 	l.serveAgent("front", frontAddr, front)
 }
@@ -509,7 +509,7 @@ func TestFetchesTakeTheirShareOfTheTime(t *testing.T) {
 	const requests, cost, atFirst = 2000, 200 * time.Millisecond, 10
 	for active, want := range map[float64]int32{1: requests / 20, 3: requests / 200} {
 		inLab(t, func(t *testing.T, l *lab) {
-			s := startCopiedSite(l, l.copyingSite(nil), func(l *lab, front *Site) {
+			s := startCopiedSite(l, l.copyingSite(nil), func(l *lab, front *Settings) {
 				self := l.addNode("front", frontAddr, "web")
 				self.Interval = time.Hour
 				self.Services[0].Slots, self.Services[0].Average = 4, active

@@ -102,7 +102,7 @@ func TestRestoredCopiesObeyTheirAgeAndTheRoutes(t *testing.T) {
 func TestSitemapsPagesArriveLikeVisitors(t *testing.T) {
 	plain, secured := Listener{Name: "80", Port: 80}, Listener{Name: "443", Port: 443, TLS: true}
 	tunnel := []Listener{{Name: "80", Port: 80, NoClients: true}, {Name: "8880", Port: 8880}}
-	for want, s := range map[string]*Site{
+	for want, s := range map[string]*Settings{
 		"80 http":    {Listeners: []Listener{{Name: "81", Port: 81}, plain}},
 		"443 https":  {Listeners: []Listener{plain, {Name: "8443", Port: 8443, TLS: true}, secured}},
 		"8880 https": {Listeners: tunnel, Trusted: copyOffices, ClientHeader: "CF-Connecting-IP"},

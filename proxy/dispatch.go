@@ -18,7 +18,7 @@ type upstream struct {
 	dispatch filter.Dispatch
 
 	// The attempts of earlier calls of Send that reached a server, but do not count toward
-	// Site.Tries.
+	// Settings.Tries.
 	attempts int
 
 	firstLoss time.Time // see recordLoss
@@ -128,7 +128,7 @@ func (u *upstream) Send() error {
 }
 
 // forgetAttempts lets a request that waits use all members again. It returns the attempts that have
-// reached a server, but no longer count toward Site.Tries. Failed dials and refusals are not reported
+// reached a server, but no longer count toward Settings.Tries. Failed dials and refusals are not reported
 // at all, because a waiting request probes the farm ten times per second.
 func (x *exchange) forgetAttempts() (uncounted int) {
 	o := &x.outcome

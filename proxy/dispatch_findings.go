@@ -18,7 +18,7 @@ import (
 
 // initDispatchers sets up the state that dispatchers share. Waiting requests may occupy only half
 // of the client connections, so that other farms stay reachable.
-func (h *Handler) initDispatchers() {
+func (h *Proxy) initDispatchers() {
 	d := &h.dispatchers
 	d.ClientRepeats, d.AllRepeats = retry404.NewLimiters(h.rates)
 	d.Queues = waitqueue.NewSet(&h.memory.Held, func() int {
@@ -30,10 +30,10 @@ func (h *Handler) initDispatchers() {
 }
 
 // Held returns how many of the requests in flight are waiting for a member; see [route.Rules.Hold].
-func (h *Handler) Held() int { return h.dispatchers.Queues.Waiting() }
+func (h *Proxy) Held() int { return h.dispatchers.Queues.Waiting() }
 
 // StopHolding ends [route.Rules.Hold] for all current and future requests, as if its time had run out.
-func (h *Handler) StopHolding() { h.dispatchers.Queues.Close() }
+func (h *Proxy) StopHolding() { h.dispatchers.Queues.Close() }
 
 // dispatchFindingDuration is how long a finding outlasts the last request that it describes.
 const dispatchFindingDuration = time.Minute
@@ -73,7 +73,7 @@ type farmProblem struct {
 }
 
 // recordDispatch logs the results of a request's dispatchers, and starts or extends findings.
-func (h *Handler) recordDispatch(d *filter.Dispatch) {
+func (h *Proxy) recordDispatch(d *filter.Dispatch) {
 	switch d.Hold {
 	case hold.Released:
 		h.logLimited(slog.LevelInfo, "released a held request", "farm", d.Farm, "route", d.Route, "held", d.Held)
@@ -87,7 +87,7 @@ func (h *Handler) recordDispatch(d *filter.Dispatch) {
 	}
 }
 
-func (h *Handler) recordDispatchProblem(p *dispatchProblem, d *filter.Dispatch) {
+func (h *Proxy) recordDispatchProblem(p *dispatchProblem, d *filter.Dispatch) {
 	h.logLimited(slog.LevelWarn, p.text, "farm", d.Farm, "route", d.Route)
 	s, now := &h.dispatchProblems, h.cfg.Now()
 	s.mu.Lock()
@@ -106,7 +106,7 @@ func (s *dispatchProblems) dropOld(now time.Time) {
 }
 
 // dispatchFindings reports the waiting requests and the recent problems.
-func (h *Handler) dispatchFindings(now time.Time) (out []finding.Finding) {
+func (h *Proxy) dispatchFindings(now time.Time) (out []finding.Finding) {
 	backlogs := h.dispatchers.Queues.Backlogs()
 	for _, farm := range slices.Sorted(maps.Keys(backlogs)) {
 		problem := fmt.Sprintf("farm %q: requests are held until a member is usable (%d now)", farm, backlogs[farm].Requests)

@@ -26,7 +26,7 @@ type waitState struct {
 
 // SetRestarting names the farms whose applications may be restarting. On routes without
 // [route.Rules.Hold], their requests then wait for up to a minute if they cannot connect.
-func (h *Handler) SetRestarting(farms []string) {
+func (h *Proxy) SetRestarting(farms []string) {
 	if len(farms) == 0 {
 		h.restarting.Store(nil)
 	} else {
@@ -34,7 +34,7 @@ func (h *Handler) SetRestarting(farms []string) {
 	}
 }
 
-func (h *Handler) isRestarting(farm string) bool {
+func (h *Proxy) isRestarting(farm string) bool {
 	farms := h.restarting.Load()
 	return farms != nil && slices.Contains(*farms, farm)
 }
@@ -73,7 +73,7 @@ func unavailableOr(x *exchange, last error) error {
 // which accepts and closes connections until the application listens.
 //
 // A request that crashes the application looks the same. So this is ruled out once the farm serves
-// other requests, and in a farm where repeats could crash more than Site.Tries members.
+// other requests, and in a farm where repeats could crash more than Settings.Tries members.
 func mayBeStarting(x *exchange) bool {
 	u := &x.unreached
 	wasClosed := u.closed > 0 || (u.originErr != nil && u.originErr.Reason == failure.MemberClosedEarly)
@@ -84,7 +84,7 @@ func mayBeStarting(x *exchange) bool {
 	return x.route == nil || (farm != nil && len(farm.Candidates) <= x.site.Tries)
 }
 
-// countKeptTries returns the number of attempts that still count toward Site.Tries after a wait.
+// countKeptTries returns the number of attempts that still count toward Settings.Tries after a wait.
 func countKeptTries(x *exchange) int {
 	if mayBeStarting(x) {
 		return countUsedTries(x) - int(x.unreached.closed)

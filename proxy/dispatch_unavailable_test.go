@@ -118,7 +118,7 @@ func TestHoldCoversClosedTLSHandshake(t *testing.T) {
 		f := newHoldFarm(l, "static")
 		certs := newSiteCerts(t, "example.com")
 		l.staticServers[0].URL = mustURL("https://" + heldOrigin)
-		f.site.Physicals = map[string]Reach{"web": {TLS: &tls.Config{InsecureSkipVerify: true}}}
+		f.site.Physicals = map[string]ConnSettings{"web": {TLS: &tls.Config{InsecureSkipVerify: true}}}
 		f.front.SetSite(f.site)
 		f.publish()
 		l.serveConns(heldOrigin, func(n int, c net.Conn, _ *bufio.Reader) {

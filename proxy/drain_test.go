@@ -14,7 +14,7 @@ import (
 )
 
 // wantDrainToWait checks that h has one request in flight until finish is called.
-func wantDrainToWait(t *testing.T, h *Handler, finish func()) {
+func wantDrainToWait(t *testing.T, h *Proxy, finish func()) {
 	t.Helper()
 	time.Sleep(time.Second)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -53,7 +53,7 @@ func TestDrainWaitsForDiscardedUpload(t *testing.T) {
 	for status, routes := range map[int][]route.Route{403: nil, 410: {{Answer: 410}}} { // from the member, and the agent
 		for version := 1; version <= 3; version++ {
 			t.Run(fmt.Sprintf("%d/HTTP%d", status, version), func(t *testing.T) {
-				inHTTP3(t, serveTransfers, func(s *Site) { s.Routes, _ = NewRoutes(routes) }, func(t *testing.T, l *http3Lab) {
+				inHTTP3(t, serveTransfers, func(s *Settings) { s.Routes, _ = NewRoutes(routes) }, func(t *testing.T, l *http3Lab) {
 					wantDrainToWait(t, l.front, l.beginUpload(version))
 					if o := l.outcome(); o.Status != status {
 						t.Errorf("outcome %+v", o)
@@ -76,7 +76,7 @@ func TestBannedClientCannotProlongDrain(t *testing.T) {
 }
 
 func TestDrainWaitsForAuthenticationService(t *testing.T) {
-	inAuthLab(t, func(t *testing.T, l *lab, s *authService, h *Handler) {
+	inAuthLab(t, func(t *testing.T, l *lab, s *authService, h *Proxy) {
 		respond := make(chan struct{})
 		s.respondWith(func(http.ResponseWriter, *http.Request) { <-respond })
 		go l.get("/admin")

@@ -30,9 +30,9 @@ func errorPageRules(t *testing.T, name string, keys ...string) *route.ResponseRu
 	return r
 }
 
-func siteWithPages(l *lab) *Site {
+func siteWithPages(l *lab) *Settings {
 	rules := func(r *route.ResponseRules) route.Rules { return route.Rules{Responses: r} }
-	return &Site{Responses: errorPageRules(l.t, "site", "4xx", "5xx", "504"), Routes: l.routes(
+	return &Settings{Responses: errorPageRules(l.t, "site", "4xx", "5xx", "504"), Routes: l.routes(
 		route.Route{Farm: "web", Chain: l.chain()},
 		route.Route{Path: "/empty", Farm: "none", Chain: l.chain()},
 		route.Route{Path: "/maintenance", Answer: 503, Rules: route.Rules{
@@ -187,8 +187,8 @@ func TestInterceptedStatuses(t *testing.T) {
 	intercept := func(statuses ...string) route.Rules {
 		return route.Rules{Responses: &route.ResponseRules{InterceptErrors: new(true), InterceptStatuses: statuses}}
 	}
-	site := func(l *lab) *Site {
-		return &Site{Responses: errorPageRules(l.t, "site", "4xx", "5xx"), Routes: l.routes(
+	site := func(l *lab) *Settings {
+		return &Settings{Responses: errorPageRules(l.t, "site", "4xx", "5xx"), Routes: l.routes(
 			route.Route{Farm: "web", Chain: l.chain(), Rules: intercept("404", "5xx")},
 			route.Route{Path: "/all", Rules: intercept("4xx")},
 			route.Route{Path: "/api", Rules: intercept()},

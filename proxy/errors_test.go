@@ -88,7 +88,7 @@ func TestFailures(t *testing.T) {
 	} {
 		for _, own := range []bool{false, true} {
 			inLab(t, func(t *testing.T, l *lab) {
-				s := &Site{ResponseHead: 10 * time.Second, ResponseIdle: 10 * time.Second, ClientIdle: 10 * time.Second}
+				s := &Settings{ResponseHead: 10 * time.Second, ResponseIdle: 10 * time.Second, ClientIdle: 10 * time.Second}
 				o := newTestOrigin("web", "127.0.0.1:8080")
 				who := "p"
 				if own {
@@ -172,7 +172,7 @@ func TestFailuresOverAHop(t *testing.T) {
 			if !strings.HasSuffix(tc.what, "refusal") {
 				l.serveConns("127.0.0.1:8081", serveByPath)
 			}
-			member.SetSite(&Site{Origins: []*Origin{own}})
+			member.SetSite(&Settings{Origins: []*Origin{own}})
 			l.send(fmt.Sprintf("POST %s HTTP/1.1\nHost: x\nContent-Length: 0\n\n", tc.path))
 			synctest.Wait()
 			live := l.liveOf("web", "www1")
@@ -349,7 +349,7 @@ func TestAmbiguousResponsesBehindAgents(t *testing.T) {
 			for i := 1; i <= 3; i++ {
 				addr := fmt.Sprintf("10.0.0.%d:8080", i+1)
 				l.serveCanned(addr, tc.answer, &asked)
-				l.serveAgent(fmt.Sprint("www", i), fmt.Sprintf("10.0.0.%d:80", i+1), &Site{Origins: []*Origin{newTestOrigin("web", addr)}})
+				l.serveAgent(fmt.Sprint("www", i), fmt.Sprintf("10.0.0.%d:80", i+1), &Settings{Origins: []*Origin{newTestOrigin("web", addr)}})
 			}
 			l.serveAgent("front", frontAddr, l.webSite("order www1 www2 www3"))
 			got := l.get("/")

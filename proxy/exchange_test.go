@@ -29,7 +29,7 @@ import (
 // An exchange object is reused for later requests. Resetting it must clear all state of the
 // previous request.
 func TestExchangeReset(t *testing.T) {
-	h := &Handler{}
+	h := &Proxy{}
 	x := new(exchange)
 	if _, err := h1.ParseRequest([]byte("GET /secret?a HTTP/1.1\r\nHost: x\r\nCookie: a=b\r\n\r\n"), nil, &x.req); err != nil {
 		t.Fatal(err)
@@ -157,7 +157,7 @@ func TestPanicReleasesCounters(t *testing.T) {
 				}
 				return time.Now()
 			},
-		}, &Site{Origins: []*Origin{o}, Routes: l.routes(route.Route{Path: "/", Farm: "web", Chain: chain})})
+		}, &Settings{Origins: []*Origin{o}, Routes: l.routes(route.Route{Path: "/", Farm: "web", Chain: chain})})
 		l.listen(frontAddr, h, ServerConfig{})
 		t.Cleanup(h.pools.CloseIdle)
 		for _, at = range []string{"choose", "done", "now", "pump"} {
@@ -186,7 +186,7 @@ func TestPanicReleasesCounters(t *testing.T) {
 
 // loopbackFront starts a front over real sockets, with a static server at each of the given
 // addresses.
-func loopbackFront(t *testing.T, cfg ServerConfig, site *Site, members ...net.Addr) (*Handler, string) {
+func loopbackFront(t *testing.T, cfg ServerConfig, site *Settings, members ...net.Addr) (*Proxy, string) {
 	t.Helper()
 	routes, err := NewRoutes([]route.Route{{Farm: "web", Chain: emptyChain(t)}})
 	if err != nil {
@@ -220,7 +220,7 @@ func TestAbortedResponseOverTLSLooksIncomplete(t *testing.T) {
 		_, _ = http.ReadRequest(bufio.NewReader(c))
 		_, _ = io.WriteString(c, "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n")
 	})
-	_, addr := loopbackFront(t, ServerConfig{TLS: server}, &Site{}, member.Addr())
+	_, addr := loopbackFront(t, ServerConfig{TLS: server}, &Settings{}, member.Addr())
 	c, err := tls.Dial("tcp", addr, client)
 	if err != nil {
 		t.Fatal(err)
@@ -302,7 +302,7 @@ func TestResponseTimeoutStartsAfterTheRequest(t *testing.T) {
 		l.serve("127.0.0.1:8080", http.HandlerFunc(func(http.ResponseWriter, *http.Request) { time.Sleep(700 * time.Millisecond) }))
 		s := l.webSite()
 		s.ResponseHead = time.Second
-		s.Physicals = map[string]Reach{"web": {Conns: 1}}
+		s.Physicals = map[string]ConnSettings{"web": {Conns: 1}}
 		l.serveAgent("front", frontAddr, s)
 		var wg sync.WaitGroup
 		for range 2 {

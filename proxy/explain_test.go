@@ -102,7 +102,7 @@ func TestExplanationIsPlainData(t *testing.T) {
 		}
 		l.reg = candidacy.Builtin()
 		chain := l.chain(`byExpr name != "p3"`, "byRandom")
-		h := l.serveAgent("front", frontAddr, &Site{Routes: l.routes(route.Route{Path: "/", Farm: "web", Chain: chain})})
+		h := l.serveAgent("front", frontAddr, &Settings{Routes: l.routes(route.Route{Path: "/", Farm: "web", Chain: chain})})
 		chain.Prepare(h.cfg.Snapshot().Farm("web"), time.Now())
 		q := Question{Target: "/", Host: "a", Seed: new(uint64(7)), Node: "p3"}
 		text, err := json.Marshal(q)

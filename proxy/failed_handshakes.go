@@ -12,7 +12,7 @@ import (
 )
 
 // recordHandshake shows a full TLS handshake to the monitor. cert may be nil.
-func (h *Handler) recordHandshake(t *trackedConn, serverName string, cert *tls.Certificate, err error) {
+func (h *Proxy) recordHandshake(t *trackedConn, serverName string, cert *tls.Certificate, err error) {
 	if serverName == "" {
 		serverName = t.local.Addr().Unmap().String()
 	}
@@ -23,7 +23,7 @@ func (h *Handler) recordHandshake(t *trackedConn, serverName string, cert *tls.C
 }
 
 // handshakeFindings reports the first few sites where most TLS handshakes fail.
-func (h *Handler) handshakeFindings(now time.Time) (out []finding.Finding) {
+func (h *Proxy) handshakeFindings(now time.Time) (out []finding.Finding) {
 	const maxFindings = 8
 	const remedy = "install a valid certificate for that name, with its intermediate certificates"
 	all := h.handshakes.Outages(now)

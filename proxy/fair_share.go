@@ -41,7 +41,7 @@ func (at *attempt) holdConnToAgent() {
 func (x *exchange) addConnectionsHeader(o *Origin) {
 	if x.reason == failure.OriginBusy && errors.Is(x.outcome.Err, pool.ErrQueueFull) {
 		x.res.Fields = append(x.res.Fields,
-			h1.Field{Name: []byte(hop.HeaderConnections), Value: strconv.AppendInt(nil, int64(o.Reach.Conns), 10)})
+			h1.Field{Name: []byte(hop.HeaderConnections), Value: strconv.AppendInt(nil, int64(o.Conns.Conns), 10)})
 	}
 }
 
@@ -113,7 +113,7 @@ type eviction struct {
 	at     time.Time
 }
 
-func (h *Handler) evictionFindings() []finding.Finding {
+func (h *Proxy) evictionFindings() []finding.Finding {
 	const shownFor = 10 * time.Minute
 	e := h.lastEviction.Load()
 	if e == nil || h.cfg.Now().Sub(e.at) > shownFor {

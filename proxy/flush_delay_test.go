@@ -54,7 +54,7 @@ func withRowServers(t *testing.T, test func(*testing.T, *lab)) {
 					srv, ln := &http.Server{Handler: http.HandlerFunc(serveRows)}, l.net.Listen(localOriginAddr)
 					go func() { _ = srv.Serve(tls.NewListener(ln, cfg)) }()
 					t.Cleanup(func() { _ = srv.Close() })
-					site.Physicals = map[string]Reach{"web": {TLS: &tls.Config{InsecureSkipVerify: true}}}
+					site.Physicals = map[string]ConnSettings{"web": {TLS: &tls.Config{InsecureSkipVerify: true}}}
 				}
 				l.addPhysical("web", "p", scheme+"://"+localOriginAddr)
 				l.serveAgent("front", frontAddr, site)

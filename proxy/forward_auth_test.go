@@ -78,7 +78,7 @@ func (l *lab) forwardAuth() *route.ForwardAuth {
 
 // siteWithAuth returns a site that requires forward authentication for /admin, except for
 // /admin/open.
-func (l *lab) siteWithAuth(a *route.ForwardAuth, more ...route.Route) *Site {
+func (l *lab) siteWithAuth(a *route.ForwardAuth, more ...route.Route) *Settings {
 	return l.siteWithRoutes(append(more,
 		route.Route{Path: "/admin", Rules: route.Rules{ForwardAuth: a}},
 		route.Route{Path: "/admin/open", Rules: route.Rules{NoInherit: true}},
@@ -87,7 +87,7 @@ func (l *lab) siteWithAuth(a *route.ForwardAuth, more ...route.Route) *Site {
 
 // inAuthLab runs f with a front and a member's agent that both use siteWithAuth. The member's
 // origin echoes requests.
-func inAuthLab(t *testing.T, f func(t *testing.T, l *lab, s *authService, h *Handler)) {
+func inAuthLab(t *testing.T, f func(t *testing.T, l *lab, s *authService, h *Proxy)) {
 	t.Helper()
 	inLab(t, func(t *testing.T, l *lab) {
 		l.streams = true
@@ -99,7 +99,7 @@ func inAuthLab(t *testing.T, f func(t *testing.T, l *lab, s *authService, h *Han
 const annsSession = "Cookie: session=ann"
 
 func TestForwardAuthCopiesTheIdentityOverAHop(t *testing.T) {
-	inAuthLab(t, func(t *testing.T, l *lab, s *authService, _ *Handler) {
+	inAuthLab(t, func(t *testing.T, l *lab, s *authService, _ *Proxy) {
 		for range 3 {
 			r := l.get("/admin/x", annsSession, "Remote-User: forged", "remote_user: forged", "Remote-Email: forged",
 				"Connection: Remote-User, X-Forwarded-Groups")
@@ -115,7 +115,7 @@ func TestForwardAuthCopiesTheIdentityOverAHop(t *testing.T) {
 }
 
 func TestForwardAuthRemovesForgedIdentitiesEverywhere(t *testing.T) {
-	inAuthLab(t, func(t *testing.T, l *lab, _ *authService, _ *Handler) {
+	inAuthLab(t, func(t *testing.T, l *lab, _ *authService, _ *Proxy) {
 		for _, path := range []string{"/", "/admin/open", "/admin"} {
 			head := rawRequest("POST", path, annsSession, "Remote-Email: forged", "REMOTE_USER: forged",
 				"X-Forwarded-Groups: forged", "Transfer-Encoding: chunked", "Trailer: Remote-User, Sum")
@@ -128,7 +128,7 @@ func TestForwardAuthRemovesForgedIdentitiesEverywhere(t *testing.T) {
 }
 
 func TestForwardAuthReplacesAuthorizationOnlyOnItsRoute(t *testing.T) {
-	inAuthLab(t, func(t *testing.T, l *lab, s *authService, h *Handler) {
+	inAuthLab(t, func(t *testing.T, l *lab, s *authService, h *Proxy) {
 		a := l.forwardAuth()
 		a.CopyHeaders = []string{"Authorization"}
 		h.SetSite(l.siteWithAuth(a))
@@ -144,7 +144,7 @@ func TestForwardAuthReplacesAuthorizationOnlyOnItsRoute(t *testing.T) {
 }
 
 func TestForwardAuthBuildsTheSubrequestFromScratch(t *testing.T) {
-	inAuthLab(t, func(t *testing.T, l *lab, s *authService, _ *Handler) {
+	inAuthLab(t, func(t *testing.T, l *lab, s *authService, _ *Proxy) {
 		fields := []string{annsSession, "Content-Length: 0", "If-None-Match: forged", "Range: forged"}
 		for name := range strings.FieldsSeq("X-Forwarded-Uri X_Forwarded_Uri X-Forwarded-Method X-Forwarded-Host " +
 			"X_Forwarded_Host X-Forwarded-Prefix X_Forwarded_For X-Original-URL X_Original_Method X-Real-IP Remote-User") {
@@ -169,7 +169,7 @@ func TestForwardAuthBuildsTheSubrequestFromScratch(t *testing.T) {
 }
 
 func TestForwardAuthEditsTheSubrequest(t *testing.T) {
-	inAuthLab(t, func(t *testing.T, l *lab, s *authService, h *Handler) {
+	inAuthLab(t, func(t *testing.T, l *lab, s *authService, h *Proxy) {
 		a := l.forwardAuth()
 		a.RequestFields = []route.Field{{Name: "Host", Value: "{host}"}, {Name: "X-Original-URI", Value: "{uri}"}}
 		h.SetSite(l.siteWithAuth(a))
@@ -181,7 +181,7 @@ func TestForwardAuthEditsTheSubrequest(t *testing.T) {
 }
 
 func TestForwardAuthRejectsAmbiguousPaths(t *testing.T) {
-	inAuthLab(t, func(t *testing.T, l *lab, s *authService, h *Handler) {
+	inAuthLab(t, func(t *testing.T, l *lab, s *authService, h *Proxy) {
 		for path := range strings.FieldsSeq(`/admin/a/../b /admin/a%2Fb /admin//b /admin/%62 /admin/b;c /admin/a%5cb /admin/a/%2e%2e/b`) {
 			r, e := l.get(path, annsSession), h.Explain(Question{Host: "example.com", Target: path})
 			if r.StatusCode != 400 || e.Status != 400 || s.takeRequests() != nil {
@@ -200,7 +200,7 @@ func TestForwardAuthRejectsAmbiguousPaths(t *testing.T) {
 }
 
 func TestForwardAuthDoesNotRedirectTheLoginPageToItself(t *testing.T) {
-	inAuthLab(t, func(t *testing.T, l *lab, _ *authService, h *Handler) {
+	inAuthLab(t, func(t *testing.T, l *lab, _ *authService, h *Proxy) {
 		for _, login := range []string{"/admin/start?rd={uri}", "{scheme}://{hostport}/admin/start"} {
 			a := l.forwardAuth()
 			a.Login = login
@@ -213,7 +213,7 @@ func TestForwardAuthDoesNotRedirectTheLoginPageToItself(t *testing.T) {
 }
 
 func TestForwardAuthPassesRejectionsOn(t *testing.T) {
-	inAuthLab(t, func(t *testing.T, l *lab, s *authService, h *Handler) {
+	inAuthLab(t, func(t *testing.T, l *lab, s *authService, h *Proxy) {
 		if r := l.get("/admin"); r.StatusCode != 401 || r.body != "who are you?\n" || len(r.Header["Date"]) != 1 || l.outcome().Reason != "forward_auth" {
 			t.Errorf("got %d %q with %v, and the reason %s", r.StatusCode, r.body, r.Header, l.outcome().Reason)
 		}
@@ -231,7 +231,7 @@ func TestForwardAuthPassesRejectionsOn(t *testing.T) {
 }
 
 func TestForwardAuthRedirectsBrowsersToTheLogin(t *testing.T) {
-	inAuthLab(t, func(t *testing.T, l *lab, s *authService, h *Handler) {
+	inAuthLab(t, func(t *testing.T, l *lab, s *authService, h *Proxy) {
 		a := l.forwardAuth()
 		a.Login = "https://login.{host}/start?rd={scheme}://{hostport}{uri}"
 		h.SetSite(l.siteWithAuth(a))
@@ -279,7 +279,7 @@ func TestForwardAuthFailsClosed(t *testing.T) {
 		"error":     {raw("HTTP/1.1 500 Oops\r\n\r\n"), 500},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inAuthLab(t, func(t *testing.T, l *lab, s *authService, h *Handler) {
+			inAuthLab(t, func(t *testing.T, l *lab, s *authService, h *Proxy) {
 				s.respondWith(tc.service)
 				r, o := l.get("/admin", annsSession), l.outcome()
 				if r.StatusCode != tc.status || o.Reason != "service" || o.Attempts != 0 || o.Took > 10*time.Second {
@@ -298,7 +298,7 @@ func TestForwardAuthFailsClosed(t *testing.T) {
 }
 
 func TestForwardAuthIgnoresAFallbackOfTheService(t *testing.T) {
-	inAuthLab(t, func(t *testing.T, l *lab, _ *authService, h *Handler) {
+	inAuthLab(t, func(t *testing.T, l *lab, _ *authService, h *Proxy) {
 		l.serve("10.0.1.9:80", respondWithName("maintenance"))
 		for _, fallback := range []string{"http://10.0.1.9/", "web", ""} {
 			a := l.forwardAuth()
@@ -313,7 +313,7 @@ func TestForwardAuthIgnoresAFallbackOfTheService(t *testing.T) {
 }
 
 func TestForwardAuthEndsWithTheRequest(t *testing.T) {
-	inAuthLab(t, func(t *testing.T, l *lab, s *authService, h *Handler) {
+	inAuthLab(t, func(t *testing.T, l *lab, s *authService, h *Proxy) {
 		s.respondWith(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
 		c := l.conn(clientAddr, frontAddr)
 		_, _ = io.WriteString(c, "GET /admin HTTP/1.1\r\nHost: x\r\n\r\n")
@@ -374,7 +374,7 @@ func TestForwardAuthReachesEveryKindOfMember(t *testing.T) {
 }
 
 func TestForwardAuthWithOtherRoutes(t *testing.T) {
-	inAuthLab(t, func(t *testing.T, l *lab, s *authService, h *Handler) {
+	inAuthLab(t, func(t *testing.T, l *lab, s *authService, h *Proxy) {
 		h.SetSite(l.siteWithAuth(l.forwardAuth(),
 			route.Route{Path: "/en", Farm: "web", To: "/"},
 			route.Route{PathRegex: "^/old/(.*)", Farm: "web", To: "/admin/{path.1}"},
@@ -405,7 +405,7 @@ func TestForwardAuthWithOtherRoutes(t *testing.T) {
 }
 
 func TestForwardAuthAsksEachDifferentService(t *testing.T) {
-	inAuthLab(t, func(t *testing.T, l *lab, s *authService, h *Handler) {
+	inAuthLab(t, func(t *testing.T, l *lab, s *authService, h *Proxy) {
 		lenient := l.forwardAuth()
 		lenient.Target = "/anyone"
 		h.SetSite(l.siteWithAuth(l.forwardAuth(),
@@ -428,7 +428,7 @@ func TestForwardAuthAsksOnceForAllAttempts(t *testing.T) {
 		l.addPhysical("web", "good", "http://10.0.2.2")
 		l.serve("10.0.2.1:80", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(503) }))
 		l.serve("10.0.2.2:80", http.HandlerFunc(echo))
-		l.serveAgent("front", frontAddr, &Site{Routes: l.routes(route.Route{
+		l.serveAgent("front", frontAddr, &Settings{Routes: l.routes(route.Route{
 			Farm: "web", Chain: l.chain("order bad good"), RetryOn: []int{503}, Rules: route.Rules{ForwardAuth: l.forwardAuth()},
 		})})
 		r := l.get("/", annsSession)
@@ -439,7 +439,7 @@ func TestForwardAuthAsksOnceForAllAttempts(t *testing.T) {
 }
 
 func TestForwardAuthPrecedesTheBody(t *testing.T) {
-	inAuthLab(t, func(t *testing.T, l *lab, s *authService, h *Handler) {
+	inAuthLab(t, func(t *testing.T, l *lab, s *authService, h *Proxy) {
 		h.SetSite(l.siteWithAuth(l.forwardAuth(), route.Route{Path: "/admin/buffered", Rules: route.Rules{Buffer: route.BufferBoth}}))
 		for _, path := range []string{"/admin", "/admin/buffered"} {
 			fields := []string{"Content-Length: 4", "Expect: 100-continue"}
@@ -518,7 +518,7 @@ func TestForwardAuthOverHTTP2(t *testing.T) {
 }
 
 func TestForwardAuthSurvivesAReload(t *testing.T) {
-	inAuthLab(t, func(t *testing.T, l *lab, s *authService, h *Handler) {
+	inAuthLab(t, func(t *testing.T, l *lab, s *authService, h *Proxy) {
 		s.respondWith(func(w http.ResponseWriter, _ *http.Request) {
 			h.SetSite(l.siteWithAuth(l.forwardAuth()))
 			w.Header().Set("Remote-User", "ann")
@@ -536,9 +536,9 @@ func TestForwardAuthSurvivesAReload(t *testing.T) {
 }
 
 func TestForwardAuthIsExplainedAndAudited(t *testing.T) {
-	inAuthLab(t, func(t *testing.T, l *lab, s *authService, h *Handler) {
+	inAuthLab(t, func(t *testing.T, l *lab, s *authService, h *Proxy) {
 		e := h.Explain(Question{Host: "example.com", Target: "/admin"})
-		want := Met{"forward_auth", "GET /verify on farm auth, copies Remote-User Remote-Email X-Forwarded-Groups", "route /admin"}
+		want := AppliedRule{"forward_auth", "GET /verify on farm auth, copies Remote-User Remote-Email X-Forwarded-Groups", "route /admin"}
 		if e.Status != 0 || !slices.Contains(e.Rules, want) || s.takeRequests() != nil {
 			t.Errorf("got %+v, or the service was asked", e)
 		}

@@ -122,7 +122,7 @@ func TestH2CTimeouts(t *testing.T) {
 			inH2C(t, member, func(t *testing.T, l *lab, _ *http.Transport) {
 				s := *l.handler["front"].site.Load()
 				s.Total = tc.total
-				l.handler["front"].SetSite(&s.Site)
+				l.handler["front"].SetSite(&s.Settings)
 				r := l.send("POST / HTTP/1.1\nHost: x\nContent-Length: 2\n\nhi")
 				o := l.outcome()
 				if r.StatusCode != tc.status || o.Reason != tc.reason || o.Took != tc.took || ended.Load() != 1 {

@@ -269,7 +269,7 @@ func TestH2CConnections(t *testing.T) {
 		srv.HTTP2 = &http.HTTP2Config{MaxConcurrentStreams: 10}
 		l.addPhysical("web", "p", "h2c://"+h2cAddr)
 		s := l.webSite()
-		s.Physicals = map[string]Reach{"web": {Conns: 35, Queue: 5 * time.Second}}
+		s.Physicals = map[string]ConnSettings{"web": {Conns: 35, Queue: 5 * time.Second}}
 		front := l.serveAgent("front", frontAddr, s)
 		many := func(n int) (failed int64) {
 			var all sync.WaitGroup
@@ -316,7 +316,7 @@ func TestH2CQueueFull(t *testing.T) {
 		l.serveH2C(h2cAddr, http.HandlerFunc(func(http.ResponseWriter, *http.Request) { time.Sleep(10 * time.Second) }))
 		l.addPhysical("web", "p", "h2c://"+h2cAddr)
 		s := l.webSite()
-		s.Physicals = map[string]Reach{"web": {Conns: 1}}
+		s.Physicals = map[string]ConnSettings{"web": {Conns: 1}}
 		l.serveAgent("front", frontAddr, s)
 		go l.get("/")
 		synctest.Wait()
@@ -346,7 +346,7 @@ func TestH2COriginBehindAHop(t *testing.T) {
 		l.serveAgent("front", frontAddr, l.webSite("order www1"))
 		own := newTestOrigin("web", "127.0.0.1:8080")
 		own.URL = mustURL("h2c://127.0.0.1:8080")
-		l.serveAgent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{own}})
+		l.serveAgent("www1", "10.0.0.2:80", &Settings{Origins: []*Origin{own}})
 		r := l.send("POST / HTTP/1.1\nHost: x\nConnection: TE\nTE: trailers\nTransfer-Encoding: chunked\nTrailer: X-Sum\n\n2\nhi\n0\nX-Sum: 3\n\n")
 		if r.body != "HTTP/2.0 hi "+clientAddr+" " || r.Trailer.Get("X-Sum") != "3" {
 			t.Errorf("%q, trailers %v, %v", r.body, r.Trailer, r.Header)
@@ -371,7 +371,7 @@ func TestH2CWithProxyHeader(t *testing.T) {
 		t.Cleanup(func() { _ = srv.Close() })
 		l.addPhysical("web", "p", "h2c://"+h2cAddr)
 		s := l.webSite()
-		s.Physicals = map[string]Reach{"web": {ProxyProtocol: 1}}
+		s.Physicals = map[string]ConnSettings{"web": {ProxyProtocol: 1}}
 		l.serveAgent("front", frontAddr, s)
 		for range 2 {
 			if r := l.get("/"); r.body != "fine" {

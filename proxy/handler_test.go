@@ -23,12 +23,12 @@ import (
 )
 
 // startTwoAgents starts a front and one member agent whose origin echoes requests.
-func startTwoAgents(l *lab) (front, member *Handler) {
+func startTwoAgents(l *lab) (front, member *Proxy) {
 	l.addNode("front", frontAddr)
 	l.addNode("www1", "10.0.0.2:80", "web")
 	l.serve("127.0.0.1:8080", http.HandlerFunc(echo))
 	front = l.serveAgent("front", frontAddr, l.webSite("order www1"))
-	member = l.serveAgent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8080")}})
+	member = l.serveAgent("www1", "10.0.0.2:80", &Settings{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8080")}})
 	return front, member
 }
 
@@ -197,7 +197,7 @@ func TestLocalResponses(t *testing.T) {
 		l.addNode("front", frontAddr)
 		l.serve("127.0.0.1:8080", respondWithName("physical"))
 		l.addPhysical("web", "p", "http://127.0.0.1:8080")
-		h := l.serveAgent("front", frontAddr, &Site{
+		h := l.serveAgent("front", frontAddr, &Settings{
 			Routes: l.routes(
 				route.Route{Path: "/app", Farm: "web", Chain: l.chain()},
 				route.Route{Path: "/none", Farm: "nobody", Chain: l.chain()},
@@ -280,7 +280,7 @@ func TestUnroutedRequestGoesToLocalOrigin(t *testing.T) {
 		l.serve("127.0.0.1:8080", respondWithName("web"))
 		l.serve("127.0.0.1:8081", respondWithName("api"))
 		web, api := newTestOrigin("web", "127.0.0.1:8080"), newTestOrigin("api", "127.0.0.1:8081")
-		h := l.serveAgent("front", frontAddr, &Site{Origins: []*Origin{web}})
+		h := l.serveAgent("front", frontAddr, &Settings{Origins: []*Origin{web}})
 		marked := *api
 		marked.Default = true
 		for _, tc := range []struct {
@@ -294,7 +294,7 @@ func TestUnroutedRequestGoesToLocalOrigin(t *testing.T) {
 			{"two, none marked", []*Origin{web, api}, 404, "No route"},
 			{"one that is down", []*Origin{newTestOrigin("web", "127.0.0.1:9")}, 502, `farm "web"`},
 		} {
-			h.SetSite(&Site{Origins: tc.origins})
+			h.SetSite(&Settings{Origins: tc.origins})
 			got := l.get("/")
 			if got.StatusCode != tc.status || !strings.Contains(got.body, tc.body) {
 				t.Errorf("%s: got %d %q, want %d %q", tc.what, got.StatusCode, got.body, tc.status, tc.body)
@@ -359,7 +359,7 @@ func TestOneHopOnly(t *testing.T) {
 		s := l.webSite("order www2")
 		s.Origins = []*Origin{newTestOrigin("web", "127.0.0.1:8081")}
 		l.serveAgent("www1", "10.0.0.2:80", s)
-		l.serveAgent("www2", "10.0.0.3:80", &Site{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8082")}})
+		l.serveAgent("www2", "10.0.0.3:80", &Settings{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8082")}})
 		if got := l.get("/"); got.body != "one" {
 			t.Errorf("a request that came over a hop is served by %q, want one", got.body)
 		}
@@ -372,7 +372,7 @@ func TestOneHopOnly(t *testing.T) {
 func TestHopHeadersDependOnMemberKind(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr, "web")
-		l.addNode("direct", "10.0.0.5:80", "web").Direct = true
+		l.addNode("direct", "10.0.0.5:80", "web").AnnounceOnly = true
 		l.addPhysical("web", "phys", "http://127.0.0.1:8088")
 		for _, addr := range []string{"10.0.0.5:80", "127.0.0.1:8088", "127.0.0.1:8080"} {
 			l.serve(addr, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -505,8 +505,8 @@ func TestSetSiteDoesNotAffectRequestsInFlight(t *testing.T) {
 		l.serve("127.0.0.1:8082", respondWithName("new"))
 		l.addPhysical("gate", "g", "http://127.0.0.1:8083")
 		l.serve("127.0.0.1:8083", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { <-goOn; _, _ = io.WriteString(w, "late") }))
-		site := func(farm string) *Site {
-			return &Site{Routes: l.routes(
+		site := func(farm string) *Settings {
+			return &Settings{Routes: l.routes(
 				route.Route{Path: "/", Farm: farm, Chain: l.chain()}, route.Route{Path: "/gate", Farm: "gate", Chain: l.chain()},
 			)}
 		}
@@ -571,7 +571,7 @@ func TestFailedHandshakesAreLoggedWithRateLimit(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		const addr = "10.0.0.1:443"
 		var log bytes.Buffer
-		h := l.serveAgent("front", frontAddr, &Site{})
+		h := l.serveAgent("front", frontAddr, &Settings{})
 		h.cfg.Log = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug}))
 		l.listen(addr, h, ServerConfig{TLS: &tls.Config{}})
 		for _, n := range []int{logBurst + 5, 1} {

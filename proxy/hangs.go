@@ -17,7 +17,7 @@ import (
 
 // HangingPages returns, for each farm that has any, the number of clients that are still waiting
 // for a page although that has taken far longer than usual. See also Outcome.Abandoned.
-func (h *Handler) HangingPages() map[string]int { return h.hangs.Waiting() }
+func (h *Proxy) HangingPages() map[string]int { return h.hangs.Waiting() }
 
 // recordUsualWait adds a response to the history with which long waits are compared. It must
 // precede c.recordWait.

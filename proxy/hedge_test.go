@@ -65,7 +65,7 @@ func (m *pacedMember) handler(name string) http.HandlerFunc {
 
 // startPacedFarm starts a front and n members named m0, m1 and so on. The members have agents if
 // the parameter nodes is true, and are static servers otherwise.
-func (l *lab) startPacedFarm(n int, nodes bool, s *Site) []pacedMember {
+func (l *lab) startPacedFarm(n int, nodes bool, s *Settings) []pacedMember {
 	members := make([]pacedMember, n)
 	l.addNode("front", frontAddr).Interval = time.Hour // heartbeats never expire
 	for i := range members {
@@ -74,7 +74,7 @@ func (l *lab) startPacedFarm(n int, nodes bool, s *Site) []pacedMember {
 		l.serve(addr, members[i].handler(name))
 		if nodes {
 			l.addNode(name, agentAt(i), "web").Interval = time.Hour
-			l.serveAgent(name, agentAt(i), &Site{Origins: []*Origin{newTestOrigin("web", addr)}})
+			l.serveAgent(name, agentAt(i), &Settings{Origins: []*Origin{newTestOrigin("web", addr)}})
 		} else {
 			l.addPhysical("web", name, "http://"+addr)
 		}
@@ -115,8 +115,8 @@ func (l *lab) sendAtRate(n int, every time.Duration, target string) (all []*Outc
 }
 
 // hedgedSite returns a site that sends all requests to the farm web, with hedging enabled.
-func (l *lab) hedgedSite(steps ...string) *Site {
-	return &Site{Routes: l.routes(route.Route{Farm: "web", Chain: l.chain(steps...), Hedge: true})}
+func (l *lab) hedgedSite(steps ...string) *Settings {
+	return &Settings{Routes: l.routes(route.Route{Farm: "web", Chain: l.chain(steps...), Hedge: true})}
 }
 
 // fillHedgeBudget sends fast requests until the front's hedging budget, which grows with each
@@ -145,7 +145,7 @@ func TestOneMemberOfElevenLags(t *testing.T) {
 				inLab(t, func(t *testing.T, l *lab) {
 					l.reg = candidacy.Builtin()
 					route := route.Route{Farm: "web", Chain: l.chain(candidacy.DefaultChain()...), Hedge: !off}
-					members := l.startPacedFarm(11, tc.nodes, &Site{Routes: l.routes(route)})
+					members := l.startPacedFarm(11, tc.nodes, &Settings{Routes: l.routes(route)})
 					if tc.takes == blackHole {
 						l.sendAtRate(100, time.Millisecond, "/") // opens the connections
 						l.net.SetBlackholed("10.0.1.0:80", true)

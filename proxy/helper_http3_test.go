@@ -111,7 +111,7 @@ const http3Addr = "10.0.0.1:443"
 type http3Lab struct {
 	*lab
 	udp       memUDP
-	front     *Handler
+	front     *Proxy
 	server    *Server
 	config    ServerConfig
 	served    chan struct{} // closed when ServeHTTP3 has returned
@@ -121,11 +121,11 @@ type http3Lab struct {
 
 // inHTTP3 runs f with an HTTP/3 front whose only member is its local origin. If edit is not nil, it
 // is called to change the site configuration.
-func inHTTP3(t *testing.T, member http.HandlerFunc, edit func(*Site), f func(t *testing.T, l *http3Lab)) {
+func inHTTP3(t *testing.T, member http.HandlerFunc, edit func(*Settings), f func(t *testing.T, l *http3Lab)) {
 	t.Helper()
 	inLab(t, func(t *testing.T, l *lab) {
 		l.serve(localOriginAddr, member)
-		site := &Site{
+		site := &Settings{
 			Origins: []*Origin{newTestOrigin("web", localOriginAddr)}, StatusPath: "/status/", Status: respondWithName("status"), ClientIdle: 10 * time.Second,
 			Routes: l.streamingRoutes(),
 		}
@@ -136,7 +136,7 @@ func inHTTP3(t *testing.T, member http.HandlerFunc, edit func(*Site), f func(t *
 	})
 }
 
-func (l *lab) withHTTP3(front *Handler) *http3Lab {
+func (l *lab) withHTTP3(front *Proxy) *http3Lab {
 	cert, _ := certtest.New(l.t)
 	h := &http3Lab{
 		lab: l, front: front, nextPort: 50000,

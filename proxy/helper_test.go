@@ -38,7 +38,7 @@ type lab struct {
 	mu            sync.Mutex
 	done          []*Outcome          // outcomes of the front's requests
 	last          map[string]*Outcome // the last one of each agent, by name
-	handler       map[string]*Handler // by name
+	handler       map[string]*Proxy   // by name
 	proofs        map[string]Proof    // by agent name; agents without an entry have no keys
 	streams       bool                // the routes that are made from now on have buffer = false
 }
@@ -48,7 +48,7 @@ func inLab(t *testing.T, f func(t *testing.T, l *lab)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		t.Cleanup(func() { time.Sleep(pool.LastResortDialTimeout + time.Second) }) // lets background dials end and net/http close its connections
-		f(t, &lab{t: t, net: proxytest.NewNetwork(), reg: testRegistry(), live: node.NewLiveSet(), handler: map[string]*Handler{}, last: map[string]*Outcome{}})
+		f(t, &lab{t: t, net: proxytest.NewNetwork(), reg: testRegistry(), live: node.NewLiveSet(), handler: map[string]*Proxy{}, last: map[string]*Outcome{}})
 	})
 }
 
@@ -160,8 +160,8 @@ func (l *lab) routes(list ...route.Route) *Routes {
 
 // webSite returns a site with one route, which sends all requests to the farm web and balances them
 // with the given steps.
-func (l *lab) webSite(steps ...string) *Site {
-	return &Site{Routes: l.routes(route.Route{Path: "/", Farm: "web", Chain: l.chain(steps...)})}
+func (l *lab) webSite(steps ...string) *Settings {
+	return &Settings{Routes: l.routes(route.Route{Path: "/", Farm: "web", Chain: l.chain(steps...)})}
 }
 
 // streamingRoutes returns routes that only set buffer = false.
@@ -266,7 +266,7 @@ func (l *lab) liveOf(farm, name string) *node.Live {
 }
 
 // serveAgent creates a Handler for the named node and serves it at addr.
-func (l *lab) serveAgent(name, addr string, s *Site) *Handler {
+func (l *lab) serveAgent(name, addr string, s *Settings) *Proxy {
 	snap := l.snapshot(name)
 	h := New(Config{
 		Self: idOf(name), Snapshot: func() *node.Snapshot { return snap },
@@ -291,7 +291,7 @@ func (l *lab) serveAgent(name, addr string, s *Site) *Handler {
 }
 
 // listen starts a server for h at addr.
-func (l *lab) listen(addr string, h *Handler, cfg ServerConfig) *Server {
+func (l *lab) listen(addr string, h *Proxy, cfg ServerConfig) *Server {
 	srv, ln := h.NewServer(cfg), l.net.Listen(addr)
 	var wg sync.WaitGroup
 	wg.Go(func() {

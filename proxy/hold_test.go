@@ -27,15 +27,15 @@ const (
 // web server at heldOrigin is initially stopped.
 type holdFarm struct {
 	*lab
-	front *Handler
-	site  *Site
+	front *Proxy
+	site  *Settings
 	snap  atomic.Pointer[node.Snapshot]
 }
 
 // newHoldFarm starts the agents of a holdFarm. The parameter kind is one of memberKinds, "self" if
 // the front itself is the member, or "default" if in addition the route names no farm.
 func newHoldFarm(l *lab, kind string) *holdFarm {
-	f := &holdFarm{lab: l, site: new(Site)}
+	f := &holdFarm{lab: l, site: new(Settings)}
 	route := route.Route{Farm: "web", Chain: l.chain("shuffle"), Rules: route.Rules{Hold: holdTime}}
 	switch kind {
 	case "self", "default":
@@ -47,11 +47,11 @@ func newHoldFarm(l *lab, kind string) *holdFarm {
 	case "static":
 		l.addPhysical("web", "m", "http://"+heldOrigin)
 	case "announce":
-		l.addNode("m", heldOrigin, "web").Direct = true
+		l.addNode("m", heldOrigin, "web").AnnounceOnly = true
 	case "agent":
 		l.addNode("m", "10.0.0.2:80", "web")
 		l.addNode("front", frontAddr)
-		l.serveAgent("m", "10.0.0.2:80", &Site{Origins: []*Origin{newTestOrigin("web", heldOrigin)}})
+		l.serveAgent("m", "10.0.0.2:80", &Settings{Origins: []*Origin{newTestOrigin("web", heldOrigin)}})
 	}
 	f.site.Routes = l.routes(route)
 	f.front = l.serveAgent("front", frontAddr, f.site)
@@ -217,7 +217,7 @@ func TestHoldPrecedesFallbacks(t *testing.T) {
 func TestHoldIgnoresChainThatRejectsUsableMember(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		f := newHoldFarm(l, "static")
-		f.front.SetSite(&Site{Routes: l.routes(route.Route{Farm: "web", Chain: l.chain("none"), Rules: route.Rules{Hold: holdTime}})})
+		f.front.SetSite(&Settings{Routes: l.routes(route.Route{Farm: "web", Chain: l.chain("none"), Rules: route.Rules{Hold: holdTime}})})
 		if res := l.get("/"); res.StatusCode != 503 || l.outcome().Hold != "" {
 			t.Errorf("status %d, outcome %+v", res.StatusCode, l.outcome())
 		}
@@ -307,9 +307,9 @@ func TestHoldSeesReload(t *testing.T) {
 			l.serve("10.0.0.3:80", http.HandlerFunc(countBody))
 			f.publish()
 			chain := l.chain("shuffle")
-			f.front.SetSite(&Site{Routes: l.routes(route.Route{Farm: "web", Chain: chain, Rules: route.Rules{Hold: holdTime, Rate: oncePerHour}})})
+			f.front.SetSite(&Settings{Routes: l.routes(route.Route{Farm: "web", Chain: chain, Rules: route.Rules{Hold: holdTime, Rate: oncePerHour}})})
 			done := f.start(postOf(10))
-			f.front.SetSite(&Site{Routes: l.routes(route.Route{Farm: "green", Chain: chain, Rules: rules})})
+			f.front.SetSite(&Settings{Routes: l.routes(route.Route{Farm: "green", Chain: chain, Rules: rules})})
 			if res := <-done; res.StatusCode != want || (want == 200 && res.body != "10") || l.outcome().Held > time.Second {
 				t.Errorf("got %d %q after %v, want %d", res.StatusCode, res.body, l.outcome().Held, want)
 			}
@@ -322,7 +322,7 @@ func TestHoldAppliesNewBodyLimitToChunkedBody(t *testing.T) {
 		f := newHoldFarm(l, "static")
 		done := f.start(rawRequest("POST", "/", "Transfer-Encoding: chunked") + "a\n0123456789\n0\n\n")
 		f.wantHeld(1)
-		f.front.SetSite(&Site{Routes: l.routes(route.Route{Farm: "web", Chain: l.chain("shuffle"), Rules: route.Rules{MaxBody: 5}})})
+		f.front.SetSite(&Settings{Routes: l.routes(route.Route{Farm: "web", Chain: l.chain("shuffle"), Rules: route.Rules{MaxBody: 5}})})
 		l.serve(heldOrigin, http.HandlerFunc(countBody))
 		if res := <-done; res.StatusCode != 413 {
 			t.Errorf("got %d %q, want 413", res.StatusCode, res.body)

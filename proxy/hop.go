@@ -31,7 +31,7 @@ import (
 const hopTrustTimeout = time.Minute
 
 // checkHopSender returns an error unless the hop comes from the address of a trusted, live node.
-func (h *Handler) checkHopSender(hp hop.Info, from netip.Addr, now time.Time) error {
+func (h *Proxy) checkHopSender(hp hop.Info, from netip.Addr, now time.Time) error {
 	if h.cfg.Accept == nil || !h.cfg.Accept(from) {
 		return fmt.Errorf("hop from %v, which is outside gossip.accept", from)
 	}
@@ -110,7 +110,7 @@ func (at *attempt) responseLimits() *h1.Limits {
 }
 
 // mayBeAgent reports whether a hop on this connection could be trusted.
-func (h *Handler) mayBeAgent(a *connInfo) bool {
+func (h *Proxy) mayBeAgent(a *connInfo) bool {
 	if a.noHops || h.cfg.Accept == nil || !h.cfg.Accept(a.socketPeer) {
 		return false
 	}
@@ -126,7 +126,7 @@ func (x *exchange) responseHeaderTimeout() time.Duration {
 	return cmp.Or(x.routeLimits.ResponseHeaderTimeout, x.site.ResponseHead)
 }
 
-// hopWriteTimeout replaces a shorter Site.ClientIdle for responses to a front. A front with a slow
+// hopWriteTimeout replaces a shorter Settings.ClientIdle for responses to a front. A front with a slow
 // client reads nothing until its socket buffer, which can hold megabytes, has emptied. It applies
 // its own timeout to that client, and then closes the connection.
 const hopWriteTimeout = time.Hour
@@ -209,7 +209,7 @@ func (x *exchange) restoreLength() {
 	}
 }
 
-// Errors of [Handler.Probe], in addition to network errors.
+// Errors of [Proxy.Probe], in addition to network errors.
 var (
 	ErrHopRefused  = errors.New("it does not trust this host as a node of its cluster")
 	ErrHopUnproved = errors.New("its responses are not signed with this host's keys")
@@ -218,7 +218,7 @@ var (
 
 const probeUserAgent = "backhand-probe"
 
-// IsProbe reports whether the request was another agent's [Handler.Probe], or for [Site.Probe].
+// IsProbe reports whether the request was another agent's [Proxy.Probe], or for [Settings.Probe].
 func (o *Outcome) IsProbe() bool {
 	return o.UserAgent == probeUserAgent && ((o.Hop && o.Reason == failure.ServerOptions.Label()) ||
 		(o.Target == "*" && o.Reason == failure.StatusPage.Label()))
@@ -227,7 +227,7 @@ func (o *Outcome) IsProbe() bool {
 // Probe tests on a new connection whether a request would reach a member. To an agent it sends a
 // real hop, OPTIONS with Max-Forwards: 0, which agents of all versions answer themselves if they
 // trust it. To other members it only connects.
-func (h *Handler) Probe(ctx context.Context, m *node.Member) error {
+func (h *Proxy) Probe(ctx context.Context, m *node.Member) error {
 	if m.Answers() && !hop.ValidFarm(m.Farm) { // the name comes from a beat
 		return fmt.Errorf("cannot hop to %q: invalid farm name %q", m.Name, m.Farm)
 	}
@@ -255,7 +255,7 @@ func (h *Handler) Probe(ctx context.Context, m *node.Member) error {
 	return err
 }
 
-func (h *Handler) probeAgent(conn net.Conn, m *node.Member) error {
+func (h *Proxy) probeAgent(conn net.Conn, m *node.Member) error {
 	if reach, useTLS := h.reachNode(h.site.Load(), m.Node); useTLS {
 		conn = tls.Client(conn, node.ClientTLS(reach.TLS, m.Node.Addr.Addr().String()))
 	}

@@ -158,7 +158,7 @@ var (
 	errRepeatedHeader = errors.New("a header that agents send only once is repeated")
 )
 
-func (h *Handler) checkProof(s *h1.Section, c *Claim) error {
+func (h *Proxy) checkProof(s *h1.Section, c *Claim) error {
 	line, ok := headers.AtMostOne(s, h1.BackhandProof)
 	if !ok || len(line) > hop.MaxProofLen {
 		return errMalformedProof
@@ -169,7 +169,7 @@ func (h *Handler) checkProof(s *h1.Section, c *Claim) error {
 // logHopRejected warns if a node keeps rejecting this node's hops (421). That is a configuration
 // error, but no outcome shows it: the node is ordered last for a second and uses up no try, so
 // other nodes take the requests.
-func (h *Handler) logHopRejected(m *node.Member) {
+func (h *Proxy) logHopRejected(m *node.Member) {
 	if !h.rejectedBy.Record(m.Node, h.cfg.Now()) {
 		return
 	}
@@ -181,7 +181,7 @@ func (h *Handler) logHopRejected(m *node.Member) {
 }
 
 // logUnsignedResponse warns if a node's load reports keep failing authentication.
-func (h *Handler) logUnsignedResponse(m *node.Member, err error) {
+func (h *Proxy) logUnsignedResponse(m *node.Member, err error) {
 	if !h.unsignedFrom.Record(m.Node, h.cfg.Now()) {
 		return
 	}

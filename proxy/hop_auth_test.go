@@ -256,7 +256,7 @@ func (row *signatureCase) run(t *testing.T) {
 
 // startSigningAgents starts three agents: a front, www1 and www2. Traffic to www1 passes through
 // the man in the middle w. The origins add forged Backhand headers to their responses.
-func startSigningAgents(l *lab, down bool, w *interceptor) (front *Handler) {
+func startSigningAgents(l *lab, down bool, w *interceptor) (front *Proxy) {
 	l.addNode("front", frontAddr)
 	l.addNode("www1", "10.0.0.2:80", "web")
 	l.addNode("www2", "10.0.0.3:80", "web")
@@ -274,13 +274,13 @@ func startSigningAgents(l *lab, down bool, w *interceptor) (front *Handler) {
 	}
 	own := newTestOrigin("web", "127.0.0.1:8081")
 	own.Ready = func() (bool, string) { return !down, "test" }
-	l.serveAgent("www1", "10.0.0.2:81", &Site{Origins: []*Origin{own}})
-	l.serveAgent("www2", "10.0.0.3:80", &Site{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8082")}})
+	l.serveAgent("www1", "10.0.0.2:81", &Settings{Origins: []*Origin{own}})
+	l.serveAgent("www2", "10.0.0.3:80", &Settings{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8082")}})
 	if w.to == "" {
 		w.to = "10.0.0.2:81"
 	}
 	l.intercept("10.0.0.2:80", w)
-	return l.serveAgent("front", frontAddr, &Site{})
+	return l.serveAgent("front", frontAddr, &Settings{})
 }
 
 // A response signature is valid for one request only, and a request signature is not valid for a
@@ -496,7 +496,7 @@ func TestHopThatIsRejectedLateGoesToAnotherMember(t *testing.T) {
 // signing keys and has sent a request to the node www1.
 type signatureFuzzer struct {
 	key   *testSigner
-	h     *Handler
+	h     *Proxy
 	asked *node.Member
 }
 
@@ -507,7 +507,7 @@ func newSignatureFuzzer() *signatureFuzzer {
 	}
 	snap := node.NewSnapshot(node.Parts{Self: idOf("front"), Nodes: []*node.Node{n}, Live: node.NewLiveSet()})
 	key := newTestSigner("secret", enforce)
-	h := New(Config{Self: idOf("front"), Snapshot: func() *node.Snapshot { return snap }, Proof: key}, &Site{})
+	h := New(Config{Self: idOf("front"), Snapshot: func() *node.Snapshot { return snap }, Proof: key}, &Settings{})
 	return &signatureFuzzer{key, h, snap.Farm("web").Members[0]}
 }
 

@@ -81,7 +81,7 @@ func testLoadIsRecorded(t *testing.T, proofs map[string]Proof) {
 			l.serveConns("127.0.0.1:8081", serveByPath)
 			own := newTestOrigin("web", "127.0.0.1:8081")
 			own.Ready = func() (bool, string) { return tc.ready, "test" }
-			member.SetSite(&Site{Origins: []*Origin{own}})
+			member.SetSite(&Settings{Origins: []*Origin{own}})
 			c := l.conn(clientAddr, frontAddr)
 			write(t, c, strings.ReplaceAll(tc.request, "\n", "\r\n"))
 			r := bufio.NewReader(c)
@@ -164,7 +164,7 @@ func TestErrorsAreLoadOnlyForOlderFronts(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		_, member := startTwoAgents(l)
 		l.serveConns("127.0.0.1:8081", serveByPath)
-		member.SetSite(&Site{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8081")}})
+		member.SetSite(&Settings{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8081")}})
 		for range 4 {
 			l.sendTo("10.0.0.2:80", "10.0.0.1", rawRequest("POST", "/hangup", hopFrom("front")))
 		}
@@ -235,7 +235,7 @@ func TestRequestsCountUntilTheirLastByte(t *testing.T) {
 			_, _ = io.WriteString(w, body)
 		}))
 		own := newTestOrigin("web", "127.0.0.1:8081")
-		member.SetSite(&Site{Origins: []*Origin{own}})
+		member.SetSite(&Settings{Origins: []*Origin{own}})
 		for range 2 {
 			c := l.conn(clientAddr, frontAddr)
 			write(t, c, "GET / HTTP/1.1\r\nHost: x\r\n\r\n")
@@ -268,7 +268,7 @@ func TestRequestsCountUntilTheirLastByte(t *testing.T) {
 // that it received. Requests for /hold block until the test releases them.
 type threeAgents struct {
 	*lab
-	front    *Handler
+	front    *Proxy
 	origins  map[string]*Origin
 	release  chan struct{}
 	requests map[string]int
@@ -288,9 +288,9 @@ func newThreeAgents(l *lab) *threeAgents {
 		at := fmt.Sprintf("127.0.0.1:%d", 8081+i)
 		l.serve(at, a.origin(name))
 		a.origins[name] = newTestOrigin("web", at)
-		l.serveAgent(name, fmt.Sprintf("10.0.0.%d:80", 2+i), &Site{Origins: []*Origin{a.origins[name]}})
+		l.serveAgent(name, fmt.Sprintf("10.0.0.%d:80", 2+i), &Settings{Origins: []*Origin{a.origins[name]}})
 	}
-	a.front = l.serveAgent("front", frontAddr, &Site{})
+	a.front = l.serveAgent("front", frontAddr, &Settings{})
 	return a
 }
 
@@ -506,8 +506,8 @@ func TestFullQueueOnAHop(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		a := newThreeAgents(l)
 		full := *a.origins["www1"]
-		full.Reach = Reach{Conns: 2, Queue: 10 * time.Millisecond}
-		l.handler["www1"].SetSite(&Site{Origins: []*Origin{&full}})
+		full.Conns = ConnSettings{Conns: 2, Queue: 10 * time.Millisecond}
+		l.handler["www1"].SetSite(&Settings{Origins: []*Origin{&full}})
 		a.holdRequests(1, 2)
 		got := l.sendTo("10.0.0.2:80", "10.0.0.9", rawRequest("GET", "/", hopFrom("other")))
 		if got.StatusCode != 503 || got.Header.Get("Backhand-Refused") != "busy" || got.Header.Get("Backhand-Load") != "n=2 c=4 mu=0" {

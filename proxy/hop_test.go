@@ -48,7 +48,7 @@ func TestCheckHopSender(t *testing.T) {
 		Accept: func(a netip.Addr) bool {
 			return netip.MustParsePrefix("10.0.0.0/24").Contains(a) || netip.MustParsePrefix("2001:db8::/64").Contains(a)
 		},
-	}, &Site{})
+	}, &Settings{})
 	for _, tc := range []struct{ what, name, from, want string }{
 		{"the node's address", "front", "10.0.0.2", ""},
 		{"the source of its beats", "front", "10.0.0.3", ""},
@@ -103,7 +103,7 @@ func TestAgentsOverTCP(t *testing.T) {
 	}
 	var mu sync.Mutex
 	var hops int
-	start := func(name string, ln net.Listener, s *Site) *Handler {
+	start := func(name string, ln net.Listener, s *Settings) *Proxy {
 		snap := node.NewSnapshot(node.Parts{Taken: now, Self: idOf(name), Nodes: nodes, Live: node.NewLiveSet()})
 		h := New(Config{
 			Self: idOf(name), Snapshot: func() *node.Snapshot { return snap }, LocalAddr: addr(ln).Addr,
@@ -121,8 +121,8 @@ func TestAgentsOverTCP(t *testing.T) {
 		t.Cleanup(func() { _ = srv.Close(); _ = h.Drain(context.Background()) })
 		return h
 	}
-	start("front", frontLn, &Site{Routes: routes})
-	member := start("www1", memberLn, &Site{Origins: []*Origin{{Farm: "web", URL: u, Meter: admit.NewMeter(4, now)}}})
+	start("front", frontLn, &Settings{Routes: routes})
+	member := start("www1", memberLn, &Settings{Origins: []*Origin{{Farm: "web", URL: u, Meter: admit.NewMeter(4, now)}}})
 	postMany(t, "http://"+frontLn.Addr().String()+"/", 8, 20)
 	if err := member.Drain(t.Context()); err != nil { // returns after the last Done
 		t.Fatal(err)
@@ -203,8 +203,8 @@ func TestTLSMember(t *testing.T) {
 		snap := node.NewSnapshot(node.Parts{
 			Taken: time.Now(), Live: live, Physicals: []node.Physical{{Farm: "web", Name: "p", URL: u}},
 		})
-		h := New(Config{Snapshot: func() *node.Snapshot { return snap }}, &Site{
-			Routes: routes, Physicals: map[string]Reach{"web": {TLS: tc.tls}},
+		h := New(Config{Snapshot: func() *node.Snapshot { return snap }}, &Settings{
+			Routes: routes, Physicals: map[string]ConnSettings{"web": {TLS: tc.tls}},
 		})
 		ln, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
@@ -260,7 +260,7 @@ func (l *lab) startHop(url string) {
 	l.addNode("www", memberAgentAddr, "web")
 	o := newTestOrigin("web", localOriginAddr)
 	o.URL = mustURL(url)
-	l.serveAgent("www", memberAgentAddr, &Site{Origins: []*Origin{o}})
+	l.serveAgent("www", memberAgentAddr, &Settings{Origins: []*Origin{o}})
 	l.serveAgent("front", frontAddr, l.webSite())
 }
 
@@ -315,7 +315,7 @@ func TestOriginErrorIsReportedOverAHop(t *testing.T) {
 			l.addNode("front", frontAddr)
 			l.addNode("n", agentAt(0), "web")
 			l.serve("127.0.0.1:8081", page)
-			l.serveAgent("n", agentAt(0), &Site{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8081")}})
+			l.serveAgent("n", agentAt(0), &Settings{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8081")}})
 			l.serveAgent("front", frontAddr, l.webSite("order n"))
 			if got := l.get("/"); got.StatusCode != 502 || !strings.Contains(got.body, want) || got.Header.Get(hop.HeaderCause) != "" {
 				t.Errorf("got %d %q, want 502 and %q", got.StatusCode, got.body, want)

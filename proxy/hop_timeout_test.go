@@ -23,7 +23,7 @@ func TestOnlyTheFrontTimesOutASlowReader(t *testing.T) {
 			}))
 			l.serveAgent("front", frontAddr, l.webSite())
 			member := l.serveAgent("www1", "10.0.0.2:80",
-				&Site{Origins: []*Origin{newTestOrigin("web", localOriginAddr)}, ClientIdle: time.Second})
+				&Settings{Origins: []*Origin{newTestOrigin("web", localOriginAddr)}, ClientIdle: time.Second})
 			c := l.conn(clientAddr, frontAddr)
 			write(t, c, "GET / HTTP/1.1\r\nHost: x\r\n\r\n")
 			res, err := http.ReadResponse(bufio.NewReader(c), nil)

@@ -12,21 +12,21 @@ import (
 
 // SetAgentTLS configures TLS between agents on listeners that otherwise serve plain HTTP.
 //
-// If client is not nil, it replaces Site.Agents for hops and probes to such listeners, which never
+// If client is not nil, it replaces Settings.Agents for hops and probes to such listeners, which never
 // fall back to clear text. Pooled connections are reused only while the pointer stays the same. If
 // server is not nil, such listeners also accept TLS from the addresses that may send hops.
-func (h *Handler) SetAgentTLS(client, server *tls.Config) {
+func (h *Proxy) SetAgentTLS(client, server *tls.Config) {
 	h.agentServerTLS.Store(server)
 	if client == nil {
 		h.agentClientTLS.Store(nil)
 	} else {
-		h.agentClientTLS.Store(&Reach{TLS: client})
+		h.agentClientTLS.Store(&ConnSettings{TLS: client})
 	}
 }
 
 // reachNode returns the connection settings for a node's address, and whether to use TLS.
-func (h *Handler) reachNode(s *site, n *node.Node) (r *Reach, useTLS bool) {
-	if r := h.agentClientTLS.Load(); r != nil && !n.TLS && !n.Direct {
+func (h *Proxy) reachNode(s *site, n *node.Node) (r *ConnSettings, useTLS bool) {
+	if r := h.agentClientTLS.Load(); r != nil && !n.TLS && !n.AnnounceOnly {
 		return r, true
 	}
 	return &s.Agents, n.TLS

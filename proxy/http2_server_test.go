@@ -531,7 +531,7 @@ func TestHTTP2Expect(t *testing.T) {
 					_, _ = io.WriteString(c, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
 				}
 			})
-			l.serveAgent("front", frontAddr, &Site{Origins: []*Origin{newTestOrigin("web", localOriginAddr)}})
+			l.serveAgent("front", frontAddr, &Settings{Origins: []*Origin{newTestOrigin("web", localOriginAddr)}})
 			tr, body := l.transport(frontAddr, onlyH2C), strings.NewReader("hello")
 			tr.ExpectContinueTimeout = time.Hour
 			req := newRequest(t, "POST", "/", body)
@@ -549,7 +549,7 @@ func TestHTTP2ConnectionGetsNewTimeoutsOnReload(t *testing.T) {
 		tr.HTTP2 = &http.HTTP2Config{MaxReceiveBufferPerStream: 64 << 10}
 		fetch(tr, newRequest(t, "GET", "/", nil))
 		h := l.handler["front"]
-		h.SetSite(&Site{Origins: h.site.Load().Origins, Total: 3 * time.Second, KeepAlive: 5 * time.Second})
+		h.SetSite(&Settings{Origins: h.site.Load().Origins, Total: 3 * time.Second, KeepAlive: 5 * time.Second})
 		res, err := tr.RoundTrip(newRequest(t, "GET", "/", nil)) // the body is never read
 		if err != nil {
 			t.Fatal(err)

@@ -24,7 +24,7 @@ func inHTTP2(t *testing.T, member http.HandlerFunc, f func(t *testing.T, l *lab,
 	t.Helper()
 	inLab(t, func(t *testing.T, l *lab) {
 		l.serve(localOriginAddr, member)
-		l.serveAgent("front", frontAddr, &Site{
+		l.serveAgent("front", frontAddr, &Settings{
 			Origins: []*Origin{newTestOrigin("web", localOriginAddr)}, StatusPath: "/status/", Status: respondWithName("status"), ClientIdle: 10 * time.Second,
 			Routes: l.streamingRoutes(),
 		})

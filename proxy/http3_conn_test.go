@@ -21,7 +21,7 @@ import (
 
 func TestAltSvc(t *testing.T) {
 	member := func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Alt-Svc", `h3=":8443"`) }
-	trustProxy := func(s *Site) { s.Trusted = []netip.Prefix{netip.MustParsePrefix("10.9.9.9/32")} }
+	trustProxy := func(s *Settings) { s.Trusted = []netip.Prefix{netip.MustParsePrefix("10.9.9.9/32")} }
 	inHTTP3(t, member, trustProxy, func(t *testing.T, l *http3Lab) {
 		check := func(what, from, host, want string) {
 			t.Helper()
@@ -109,7 +109,7 @@ func TestHTTP3ValidatesAddressesUnderLoad(t *testing.T) {
 
 func TestHTTP3StreamLimitCountsCanceledRequests(t *testing.T) {
 	var release chan struct{}
-	edit := func(s *Site) {
+	edit := func(s *Settings) {
 		s.MaxStreams, s.Status = 2, http.HandlerFunc(func(http.ResponseWriter, *http.Request) { <-release })
 	}
 	inHTTP3(t, echo, edit, func(t *testing.T, l *http3Lab) {
@@ -177,7 +177,9 @@ func TestHTTP3StalledClientYieldsItsMemberConnection(t *testing.T) {
 			_, _ = w.Write(make([]byte, 4<<20))
 		}
 	}
-	edit := func(s *Site) { s.ClientIdle, s.Origins[0].Reach = time.Hour, Reach{Conns: 2, Queue: time.Minute} }
+	edit := func(s *Settings) {
+		s.ClientIdle, s.Origins[0].Conns = time.Hour, ConnSettings{Conns: 2, Queue: time.Minute}
+	}
 	inHTTP3(t, member, edit, func(t *testing.T, l *http3Lab) {
 		conn, _, _ := l.dialFrom(t.Context(), "192.0.2.1", &quic.Config{InitialStreamReceiveWindow: 16 << 10})
 		for range 2 {
@@ -206,7 +208,7 @@ func TestHTTP3RequestsHaveTheCurrentAddress(t *testing.T) {
 
 func TestHTTP3SharesTLSSettings(t *testing.T) {
 	var presented atomic.Int64
-	edit := func(s *Site) {
+	edit := func(s *Settings) {
 		s.Status = http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { presented.Store(int64(len(r.TLS.PeerCertificates))) })
 	}
 	inHTTP3(t, echo, edit, func(t *testing.T, l *http3Lab) {

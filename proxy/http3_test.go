@@ -23,7 +23,7 @@ import (
 )
 
 func TestHTTP3EndToEnd(t *testing.T) {
-	inHTTP3(t, echo, func(s *Site) { s.Via = true }, func(t *testing.T, l *http3Lab) {
+	inHTTP3(t, echo, func(s *Settings) { s.Via = true }, func(t *testing.T, l *http3Lab) {
 		c := l.client()
 		req := l.request("POST", "/a%20b?x=1", io.NopCloser(strings.NewReader("hello")))
 		req.Header = http.Header{"Cookie": {"a=1", "b=2"}, "X-Forwarded-For": {"203.0.113.66"}}
@@ -106,7 +106,7 @@ func TestHTTP3DuplexStream(t *testing.T) {
 		}
 		w.Header().Set("Grpc-Status", "0")
 	}
-	inHTTP3(t, member, func(s *Site) { s.ResponseIdle = time.Hour }, func(t *testing.T, l *http3Lab) {
+	inHTTP3(t, member, func(s *Settings) { s.ResponseIdle = time.Hour }, func(t *testing.T, l *http3Lab) {
 		r, w := io.Pipe()
 		req := l.request("POST", "/", r)
 		req.Header.Set("Content-Type", "application/grpc")
@@ -159,7 +159,7 @@ func TestHTTP3InterimResponses(t *testing.T) {
 }
 
 func TestHTTP3EarlyResponse(t *testing.T) {
-	inHTTP3(t, echo, func(s *Site) { s.MaxBody = 1000 }, func(t *testing.T, l *http3Lab) {
+	inHTTP3(t, echo, func(s *Settings) { s.MaxBody = 1000 }, func(t *testing.T, l *http3Lab) {
 		c := l.client()
 		for _, body := range []io.Reader{bytes.NewReader(make([]byte, 1<<20)), io.NopCloser(bytes.NewReader(make([]byte, 1<<20)))} {
 			if res, got := fetch(c, l.request("PUT", "/", body)); res.StatusCode != 413 || strings.Contains(got, ", then ") {
@@ -197,7 +197,7 @@ func TestHTTP3ClientDisconnect(t *testing.T) {
 				<-r.Context().Done()
 				canceled.Store(true)
 			}
-			inHTTP3(t, member, func(s *Site) { s.ResponseHead = time.Hour }, func(t *testing.T, l *http3Lab) {
+			inHTTP3(t, member, func(s *Settings) { s.ResponseHead = time.Hour }, func(t *testing.T, l *http3Lab) {
 				conn := l.dial()
 				str := l.sendFrames(conn, http3Request("GET", "/"))
 				_ = str.Close()
@@ -285,7 +285,7 @@ func TestHTTP3Timeouts(t *testing.T) {
 		}
 	}
 	smallWindow := &quic.Config{InitialStreamReceiveWindow: 16 << 10, MaxStreamReceiveWindow: 16 << 10}
-	edit := func(s *Site) { s.ClientHead, s.KeepAlive, s.Total = 4*time.Second, 100*time.Second, 50*time.Second }
+	edit := func(s *Settings) { s.ClientHead, s.KeepAlive, s.Total = 4*time.Second, 100*time.Second, 50*time.Second }
 	inHTTP3(t, member, edit, func(t *testing.T, l *http3Lab) {
 		takes := func(what string, want time.Duration, f func()) {
 			t.Helper()
@@ -377,7 +377,7 @@ func TestHTTP3WebSocket(t *testing.T) {
 			t.Errorf("a page instead of a WebSocket: %d, %v", status, err)
 		}
 	})
-	inHTTP3(t, member, func(s *Site) { s.Protocols = []string{} }, func(t *testing.T, l *http3Lab) {
+	inHTTP3(t, member, func(s *Settings) { s.Protocols = []string{} }, func(t *testing.T, l *http3Lab) {
 		if _, _, err := open(l, l.client(), "/"); err == nil || !strings.Contains(err.Error(), "Extended CONNECT") {
 			t.Errorf("WebSockets are offered although they are not allowed: %v", err)
 		}

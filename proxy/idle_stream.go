@@ -37,7 +37,7 @@ var errStreamIdleAtMember = failure.New(failure.StreamIdle,
 	errors.New("the member's agent ended the idle stream"))
 
 // excuseIdleStream replaces the error of a stream that has ended at either agent's
-// Site.ResponseIdle, or because a deployment did not wait for it, so that it does not count against
+// Settings.ResponseIdle, or because a deployment did not wait for it, so that it does not count against
 // the member.
 func (x *exchange) excuseIdleStream(err error) error {
 	if failure.ReasonOf(err) != failure.IncompleteResponse {

@@ -37,7 +37,7 @@ func TestIdleStreamIsNoFailureWhicheverAgentEndsIt(t *testing.T) {
 					l.serve(localOriginAddr, http.HandlerFunc(origin))
 					l.addNode("front", frontAddr)
 					l.addNode("member", agentAt(0), "web")
-					l.serveAgent("member", agentAt(0), &Site{
+					l.serveAgent("member", agentAt(0), &Settings{
 						Origins: []*Origin{newTestOrigin("web", localOriginAddr)}, ResponseIdle: tc.member,
 					})
 					site := l.webSite()

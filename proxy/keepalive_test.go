@@ -55,7 +55,7 @@ func TestKeepAliveRaces(t *testing.T) {
 						lost.Add(1)
 					}
 				})
-				l.startFrontAndMember(l.webSite(), Reach{Conns: 1})
+				l.startFrontAndMember(l.webSite(), ConnSettings{Conns: 1})
 				for range requests {
 					l.send(rawRequest(cmp.Or(tc.method, "POST"), "/"))
 					time.Sleep(tc.gap)

@@ -23,14 +23,14 @@ import (
 
 // loopbackProxy is a front with one static server, over real sockets.
 type loopbackProxy struct {
-	h    *Handler
+	h    *Proxy
 	srv  *Server
 	addr string
 	live *node.Live
 	done chan *Outcome
 }
 
-func newLoopbackProxy(t *testing.T, s *Site, member func(net.Conn)) *loopbackProxy {
+func newLoopbackProxy(t *testing.T, s *Settings, member func(net.Conn)) *loopbackProxy {
 	t.Helper()
 	before := runtime.NumGoroutine()
 	t.Cleanup(func() { waitForGoroutines(t, before) })
@@ -137,7 +137,7 @@ func TestClientThatReadsNothing(t *testing.T) {
 	for what, chunked := range map[string]bool{"spliced": false, "copied": true} {
 		t.Run(what, func(t *testing.T) {
 			const idle = 400 * time.Millisecond
-			o := newLoopbackProxy(t, &Site{ClientIdle: idle}, respondLarge(chunked))
+			o := newLoopbackProxy(t, &Settings{ClientIdle: idle}, respondLarge(chunked))
 			c := o.dial(t)
 			write(t, c, "GET / HTTP/1.1\r\nHost: x\r\n\r\n")
 			got := o.outcome(t)
@@ -166,7 +166,7 @@ func TestClientThatReadsSlowly(t *testing.T) {
 	for what, chunked := range map[string]bool{"spliced": false, "copied": true} {
 		t.Run(what, func(t *testing.T) {
 			const idle = 2 * time.Second // longer than the delays of a busy machine
-			o := newLoopbackProxy(t, &Site{ClientIdle: idle}, respondLarge(chunked))
+			o := newLoopbackProxy(t, &Settings{ClientIdle: idle}, respondLarge(chunked))
 			c := o.dial(t)
 			write(t, c, "GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
 			r := bufio.NewReaderSize(c, 4<<10)
@@ -202,7 +202,7 @@ func TestTotalTimeoutWhileTheClientReadsSlowly(t *testing.T) {
 	for what, chunked := range map[string]bool{"spliced": false, "copied": true} {
 		t.Run(what, func(t *testing.T) {
 			const total = 500 * time.Millisecond
-			o := newLoopbackProxy(t, &Site{ClientIdle: 20 * time.Second, Total: total}, respondLarge(chunked))
+			o := newLoopbackProxy(t, &Settings{ClientIdle: 20 * time.Second, Total: total}, respondLarge(chunked))
 			c := o.dial(t)
 			write(t, c, "GET / HTTP/1.1\r\nHost: x\r\n\r\n")
 			got := o.outcome(t)
@@ -230,7 +230,7 @@ func respondSmall(c net.Conn) {
 
 // Pipelined requests are answered in order.
 func TestPipelineOfAThousand(t *testing.T) {
-	o := newLoopbackProxy(t, &Site{}, func(c net.Conn) {
+	o := newLoopbackProxy(t, &Settings{}, func(c net.Conn) {
 		r := bufio.NewReader(c)
 		for {
 			req, err := http.ReadRequest(r)
@@ -285,7 +285,7 @@ func TestManyRequestsOnOneConnection(t *testing.T) {
 	if race {
 		requests = 5_000
 	}
-	o := newLoopbackProxy(t, &Site{}, respondSmall)
+	o := newLoopbackProxy(t, &Settings{}, respondSmall)
 	c, err := net.Dial("tcp", o.addr)
 	if err != nil {
 		t.Fatal(err)
@@ -353,7 +353,7 @@ func TestBuffersAreReleased(t *testing.T) {
 		{"a tunnel", "GET /ws HTTP/1.1\r\nHost: x\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n" + long},
 	} {
 		t.Run(tc.what, func(t *testing.T) {
-			o := newLoopbackProxy(t, &Site{MaxBody: 1 << 20}, failRequests(long))
+			o := newLoopbackProxy(t, &Settings{MaxBody: 1 << 20}, failRequests(long))
 			request := []byte(tc.request)
 			buf := make([]byte, 128<<10)
 			once := func() { o.sendOnce(t, request, buf) }

@@ -25,7 +25,7 @@ func sendSlowly(c net.Conn, text string) {
 	}
 }
 
-// The timeout for request headers is exactly Site.ClientHead, counted from the first byte.
+// The timeout for request headers is exactly Settings.ClientHead, counted from the first byte.
 func TestSlowRequestHeaders(t *testing.T) {
 	long := "GET /" + strings.Repeat("x", 1000) + " HTTP/1.1\r\nHost: x\r\n\r\n"
 	for _, tc := range []struct {

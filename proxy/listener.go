@@ -24,10 +24,10 @@ type Listener struct {
 	ClientCAs *x509.CertPool
 	// ResponseFields are header rules that precede the route's. Invalid ones are skipped.
 	ResponseFields []route.Field
-	// Status and StatusAllow replace those of the Site, unless they are nil.
+	// Status and StatusAllow replace those of the Settings, unless they are nil.
 	Status      http.Handler
 	StatusAllow []netip.Prefix
-	// Closed tells [Site.ReachableRoutes] that the port could not be opened.
+	// Closed tells [Settings.ReachableRoutes] that the port could not be opened.
 	Closed bool
 }
 
@@ -38,7 +38,7 @@ type listener struct {
 }
 
 // newListeners compiles only the listeners that affect requests. Most sites have none.
-func newListeners(s *Site) (list []listener) {
+func newListeners(s *Settings) (list []listener) {
 	for _, l := range s.Listeners {
 		compiled := listener{l, router.OuterRules("listen", route.Route{Rules: route.Rules{ResponseFields: l.ResponseFields}}), nil}
 		if l.ToHTTPS {

@@ -30,14 +30,14 @@ func TestLoadFilterNeverClosesASite(t *testing.T) {
 				for i := range 2 {
 					name, addr := fmt.Sprint("www", 1+i), fmt.Sprintf("10.0.0.%d:8000", 2+i)
 					n := l.addNode(name, addr, "web")
-					n.Direct, n.Stats.Load1 = true, float64(9+i)
+					n.AnnounceOnly, n.Stats.Load1 = true, float64(9+i)
 					if i == 1 {
 						n.Labels = []node.Label{{Key: "primary"}}
 					}
 					l.serve(addr, respondWithName(name))
 				}
 				route := route.Route{Farm: "web", Chain: builtinChain(t, strings.Split(c.chain, "; ")...), WhenEmpty: c.whenEmpty}
-				l.serveAgent("front", frontAddr, &Site{Routes: l.routes(route)})
+				l.serveAgent("front", frontAddr, &Settings{Routes: l.routes(route)})
 				res := l.send(rawRequest(method, "/", "Content-Length: 0", "Cookie: "+c.cookie))
 				if got := fmt.Sprint(res.StatusCode, " ", res.body); !strings.HasPrefix(got, c.want) {
 					t.Errorf("%s, when_empty %q, %s: got %.20q, want %s", c.chain, c.whenEmpty, method, got, c.want)

@@ -131,7 +131,7 @@ func TestLocalHandlersBehaveAsInNetHTTP(t *testing.T) {
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
 			l.serve(localOriginAddr, page)
-			l.serveAgent("front", frontAddr, &Site{StatusPath: "/status/", Status: page})
+			l.serveAgent("front", frontAddr, &Settings{StatusPath: "/status/", Status: page})
 			ask := func(addr string, protocols *http.Protocols, method, body string) string {
 				tr := l.transport(addr, protocols)
 				tr.ExpectContinueTimeout = time.Hour // a timeout would show in Date

@@ -22,7 +22,7 @@ func TestLogFieldsRecordNamedHeaders(t *testing.T) {
 			_, _ = io.WriteString(w, strings.Repeat("x", 200000)) // overwrites the headers' buffer
 		}))
 		edits := []route.Field{{Name: "Server"}, {Name: "X-Member", Value: "{member}"}}
-		l.serveAgent("front", frontAddr, &Site{
+		l.serveAgent("front", frontAddr, &Settings{
 			Routes:     l.routes(route.Route{Farm: "web", Chain: l.chain(), Rules: route.Rules{ResponseFields: edits}}),
 			StatusPath: "/status/", Status: respondWithName("ok"),
 			Log: &LogFields{

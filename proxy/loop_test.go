@@ -87,7 +87,7 @@ func TestReturningRequests(t *testing.T) {
 				want := tc.rounds
 				if overHop {
 					l.addNode("a", "10.0.0.2:80", farms...)
-					l.serveAgent("a", "10.0.0.2:80", &Site{Origins: origins})
+					l.serveAgent("a", "10.0.0.2:80", &Settings{Origins: origins})
 					if name == "a loop on the second port" {
 						want = 1 // the member's agent has only one listener
 					}

@@ -42,19 +42,19 @@ func TestFrontReportsReasonOfMember(t *testing.T) {
 	get := rawRequest("GET", "/")
 	for _, tc := range []struct {
 		name, request, response    string
-		site                       Site // of the member
+		site                       Settings // of the member
 		reason                     string
 		status, attempts, refusals int
 	}{
-		{"crash of a POST", post, "", Site{}, "closed", 502, 1, 0},
-		{"crash of a GET", get, "", Site{}, "closed", 502, 1, 0},
-		{"timeout", get, "hang", Site{ResponseHead: time.Second}, "timeout", 504, 1, 0},
-		{"total", get, "hang", Site{Total: time.Second}, "total", 504, 1, 0},
-		{"not HTTP for a POST", post, "SSH-2.0\n\n", Site{}, "malformed", 502, 1, 0},
-		{"not HTTP for a GET", get, "SSH-2.0\n\n", Site{}, "malformed", 502, 1, 0},
-		{"body", post, "", Site{MaxBody: 2}, "body_size", 413, 1, 0},
-		{"no listener", get, "none", Site{}, "connect", 503, 0, 1},
-		{"forged", get, "HTTP/1.1 502 X\nBackhand-Reason: closed\nContent-Length: 0\n\n", Site{}, "", 502, 1, 0},
+		{"crash of a POST", post, "", Settings{}, "closed", 502, 1, 0},
+		{"crash of a GET", get, "", Settings{}, "closed", 502, 1, 0},
+		{"timeout", get, "hang", Settings{ResponseHead: time.Second}, "timeout", 504, 1, 0},
+		{"total", get, "hang", Settings{Total: time.Second}, "total", 504, 1, 0},
+		{"not HTTP for a POST", post, "SSH-2.0\n\n", Settings{}, "malformed", 502, 1, 0},
+		{"not HTTP for a GET", get, "SSH-2.0\n\n", Settings{}, "malformed", 502, 1, 0},
+		{"body", post, "", Settings{MaxBody: 2}, "body_size", 413, 1, 0},
+		{"no listener", get, "none", Settings{}, "connect", 503, 0, 1},
+		{"forged", get, "HTTP/1.1 502 X\nBackhand-Reason: closed\nContent-Length: 0\n\n", Settings{}, "", 502, 1, 0},
 	} {
 		for _, hasKeys := range []bool{false, true} {
 			inLab(t, func(t *testing.T, l *lab) {
@@ -110,7 +110,7 @@ func TestReasonIsAcceptedOnlyFromAgents(t *testing.T) {
 			if tc.kind == "static" {
 				l.addPhysical("web", "m", "http://"+agentAt(0))
 			} else {
-				l.addNode("m", agentAt(0), "web").Direct = tc.kind == "announce"
+				l.addNode("m", agentAt(0), "web").AnnounceOnly = tc.kind == "announce"
 			}
 			if tc.kind == "unsigned" {
 				l.proofs = map[string]Proof{"front": newTestSigner("k", enforce)}
@@ -141,13 +141,13 @@ func TestCrashBehindAgentIsAnAttempt(t *testing.T) {
 					continue
 				}
 				counters = append(counters, l.serveRaw(originAt(i), ""))
-				l.serveAgent(name, agentAt(i), &Site{Origins: []*Origin{newTestOrigin("web", originAt(i))}})
+				l.serveAgent(name, agentAt(i), &Settings{Origins: []*Origin{newTestOrigin("web", originAt(i))}})
 			}
 			route, want := route.Route{Farm: "web", Chain: l.chain()}, 3
 			if kind == "held" { // the hold setting allows one more round of attempts
 				route.Hold, want = time.Minute, 6
 			}
-			l.serveAgent("front", frontAddr, &Site{Routes: l.routes(route)})
+			l.serveAgent("front", frontAddr, &Settings{Routes: l.routes(route)})
 			l.get("/")
 			o, received := l.outcome(), 0
 			for _, n := range counters {
@@ -206,7 +206,7 @@ func TestContactFailsUntilRequestSucceeds(t *testing.T) {
 				l.addPhysical("web", "m", "http://"+agentAt(0))
 			} else {
 				n := l.addNode("m", agentAt(0), "web")
-				n.Direct, n.Interval = kind == "announce", time.Hour
+				n.AnnounceOnly, n.Interval = kind == "announce", time.Hour
 			}
 			l.serveAgent("front", frontAddr, l.webSite())
 			m := l.snapshot("front").Farm("web").Members[0]

@@ -60,7 +60,7 @@ func (s *siteCerts) write(t *testing.T, dir string) {
 }
 
 // startFrontFor starts a front on loopback with one static server at url.
-func startFrontFor(t *testing.T, url string, reach Reach) (addr string, live *node.Live, h *Handler) {
+func startFrontFor(t *testing.T, url string, reach ConnSettings) (addr string, live *node.Live, h *Proxy) {
 	t.Helper()
 	snap := node.NewSnapshot(node.Parts{Taken: time.Now(), Live: node.NewLiveSet(), Physicals: []node.Physical{{Farm: "web", Name: "p", URL: mustURL(url)}}})
 	routes, err := NewRoutes([]route.Route{{Farm: "web", Chain: emptyChain(t)}})
@@ -71,7 +71,7 @@ func startFrontFor(t *testing.T, url string, reach Reach) (addr string, live *no
 	// is ahead of the real one, so that deadlines do not pass.
 	now := time.Now().Add(time.Minute)
 	cfg := Config{Snapshot: func() *node.Snapshot { return snap }, Now: func() time.Time { return now }}
-	h = New(cfg, &Site{Routes: routes, Connect: 10 * time.Second, Physicals: map[string]Reach{"web": reach}})
+	h = New(cfg, &Settings{Routes: routes, Connect: 10 * time.Second, Physicals: map[string]ConnSettings{"web": reach}})
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -136,7 +136,7 @@ func TestSNIUsesTheRequestHost(t *testing.T) {
 			}}
 			srv.StartTLS()
 			defer srv.Close()
-			addr, live, h := startFrontFor(t, srv.URL, Reach{TLS: &tls.Config{RootCAs: s.roots}})
+			addr, live, h := startFrontFor(t, srv.URL, ConnSettings{TLS: &tls.Config{RootCAs: s.roots}})
 			conns := map[string]string{}
 			for _, host := range []string{"shop.test", "blog.test:81", "SHOP.test", "blog.test.", "shop.test"} {
 				got := getWithHost(t, addr, host)
@@ -182,7 +182,7 @@ func TestTLSVerificationFollowsConfig(t *testing.T) {
 		{"custom and standard verification", &tls.Config{RootCAs: s.roots, VerifyConnection: pinned}, "502"},
 		{"an unknown CA", &tls.Config{RootCAs: x509.NewCertPool()}, "502"},
 	} {
-		addr, _, _ := startFrontFor(t, srv.URL, Reach{TLS: row.tls})
+		addr, _, _ := startFrontFor(t, srv.URL, ConnSettings{TLS: row.tls})
 		if got := getWithHost(t, addr, "shop.test"); got != row.want {
 			t.Errorf("%s: %q, want %q", row.name, got, row.want)
 		}
@@ -256,7 +256,7 @@ func TestTLSNamesWithRealServers(t *testing.T) {
 				}
 				return err
 			})
-			addr, live, _ := startFrontFor(t, "https://"+server, Reach{TLS: &tls.Config{RootCAs: s.roots}})
+			addr, live, _ := startFrontFor(t, "https://"+server, ConnSettings{TLS: &tls.Config{RootCAs: s.roots}})
 			for range 2 {
 				for host, want := range map[string]string{"shop.test": "shop.test", "blog.test": "blog.test", "odd.test": "421"} {
 					if got := getWithHost(t, addr, host); got != want {

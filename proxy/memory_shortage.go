@@ -21,7 +21,7 @@ type shortageLog struct {
 }
 
 // shortageFindings reports the features that have recently used up their share of the memory.
-func (h *Handler) shortageFindings(now time.Time) (out []finding.Finding) {
+func (h *Proxy) shortageFindings(now time.Time) (out []finding.Finding) {
 	const raiseLimit = "raise MemoryMax or the container's limit"
 	h.shortages.mu.Lock()
 	defer h.shortages.mu.Unlock()

@@ -15,7 +15,7 @@ import (
 	"backhand/proxy/route"
 )
 
-func connLimitFindings(h *Handler) (text string) {
+func connLimitFindings(h *Proxy) (text string) {
 	for _, f := range h.Findings() {
 		if f.Kind == finding.Room.Name {
 			text += f.Text
@@ -25,10 +25,10 @@ func connLimitFindings(h *Handler) (text string) {
 }
 
 func TestShortagesOfMemoryAreReported(t *testing.T) {
-	for want, exhaust := range map[string]func(h *Handler){
-		"uncompressed":           func(h *Handler) { h.memory.Encoders.Reserve(1 << 20) },
-		"authentication service": func(h *Handler) { h.memory.Replies.Reserve(1 << 20) },
-		"rate limit": func(h *Handler) {
+	for want, exhaust := range map[string]func(h *Proxy){
+		"uncompressed":           func(h *Proxy) { h.memory.Encoders.Reserve(1 << 20) },
+		"authentication service": func(h *Proxy) { h.memory.Replies.Reserve(1 << 20) },
+		"rate limit": func(h *Proxy) {
 			l, client := h.rates.NewLimiter("", time.Hour, 1), netip.MustParseAddr("10.0.0.0")
 			for range 5000 {
 				client = client.Next()
@@ -37,7 +37,7 @@ func TestShortagesOfMemoryAreReported(t *testing.T) {
 		},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
-			h := l.serveAgent("front", frontAddr, &Site{})
+			h := l.serveAgent("front", frontAddr, &Settings{})
 			h.SetRoom(Room{Memory: 1 << 20})
 			before := connLimitFindings(h)
 			exhaust(h)
@@ -51,7 +51,7 @@ func TestShortagesOfMemoryAreReported(t *testing.T) {
 }
 
 func TestForwardAuthRepliesStayWithinTheirShare(t *testing.T) {
-	inAuthLab(t, func(t *testing.T, l *lab, s *authService, h *Handler) {
+	inAuthLab(t, func(t *testing.T, l *lab, s *authService, h *Proxy) {
 		h.SetRoom(Room{Memory: 64 << 20}) // enough for two long replies
 		respond := func(status, size int) {
 			s.respondWith(func(w http.ResponseWriter, _ *http.Request) {

@@ -16,7 +16,7 @@ import (
 
 // This file has what requests over HTTP/2 and HTTP/3 share.
 
-func http2Limits(s *Site) stream.Limits {
+func http2Limits(s *Settings) stream.Limits {
 	limits := stream.Limits{
 		MaxStreams:   s.MaxStreams,
 		HeaderLimits: s.Limits, HeaderTimeout: s.ClientHead, KeepAliveTimeout: s.KeepAlive, StallTimeout: s.ClientIdle,
@@ -59,7 +59,7 @@ func (x *exchange) bulkBufferSize() int {
 }
 
 // chargeStream charges a multiplexed request for n bytes, and for its stream to an h2c member. That
-// replaces any earlier charge, including the one in advance for Site.UsesH2C.
+// replaces any earlier charge, including the one in advance for Settings.UsesH2C.
 func (at *attempt) chargeStream(n int) {
 	if at.dest.H2C {
 		n += h2c.StreamMemory

@@ -65,7 +65,7 @@ type linkClient struct {
 
 func overLink(t *testing.T, p linkProfile, version int, f func(t *testing.T, c *linkClient)) {
 	t.Helper()
-	inHTTP3(t, serveTransfers, func(s *Site) { s.MaxBody = 100 << 20 }, func(t *testing.T, l *http3Lab) {
+	inHTTP3(t, serveTransfers, func(s *Settings) { s.MaxBody = 100 << 20 }, func(t *testing.T, l *http3Lab) {
 		l.setLink(p)
 		c := &linkClient{http3Lab: l, transport: l.clientOverLink(version), version: version}
 		if res, got := fetch(c.transport, l.request("GET", "/", nil)); res.ProtoMajor != version {

@@ -103,7 +103,7 @@ func ntlmHello(w http.ResponseWriter, r *http.Request) {
 func TestCurlLogsInByNTLM(t *testing.T) {
 	hosts.Need(t, "curl")
 	origins := []net.Addr{startNTLM(t, ntlmHello).Listener.Addr(), startNTLM(t, ntlmHello).Listener.Addr()}
-	_, addr := loopbackFront(t, ServerConfig{}, &Site{}, origins...)
+	_, addr := loopbackFront(t, ServerConfig{}, &Settings{}, origins...)
 	curl := func(args ...string) string {
 		out, err := exec.CommandContext(t.Context(), "curl", append([]string{"-sS", "--noproxy", "*", "-m", "20"}, args...)...).CombinedOutput()
 		if err != nil {
@@ -153,7 +153,7 @@ func TestChromiumLogsInByNTLM(t *testing.T) {
 				cert, _ := certtest.New(t)
 				cfg.TLS = &tls.Config{Certificates: []tls.Certificate{cert}}
 			}
-			_, addr := loopbackFront(t, cfg, &Site{}, origins...)
+			_, addr := loopbackFront(t, cfg, &Settings{}, origins...)
 			if said := openInBrowser(t, scheme+"://alice:x@"+addr+"/in"); said != "well" {
 				t.Error(said)
 			}

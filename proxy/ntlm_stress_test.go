@@ -96,8 +96,8 @@ func TestConnAuthStress(t *testing.T) {
 			connAuthServer(name)(n, c, bufio.NewReader(c))
 		}).Addr())
 	}
-	reach := Reach{Conns: 6, Queue: 50 * time.Millisecond}
-	h, addr := loopbackFront(t, ServerConfig{}, &Site{Physicals: map[string]Reach{"web": reach}}, members...)
+	reach := ConnSettings{Conns: 6, Queue: 50 * time.Millisecond}
+	h, addr := loopbackFront(t, ServerConfig{}, &Settings{Physicals: map[string]ConnSettings{"web": reach}}, members...)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 	defer cancel()
 	var known atomic.Int64

@@ -118,7 +118,7 @@ func (v *singleConnClient) expect(want, what string, fields ...string) {
 
 // startLoginFarm starts a front with the static servers p and q, which require a login. The
 // balancing chain prefers p.
-func (l *lab) startLoginFarm(change ...func(*Site)) *Handler {
+func (l *lab) startLoginFarm(change ...func(*Settings)) *Proxy {
 	for i, name := range []string{"p", "q"} {
 		addr := fmt.Sprintf("127.0.0.1:%d", 8080+i)
 		l.addPhysical("web", name, "http://"+addr)
@@ -194,7 +194,7 @@ func TestConnAuthOverAHop(t *testing.T) {
 		l.addNode("www2", "10.0.0.3:80", "web")
 		for name, addr := range map[string]string{"www1": "10.0.0.2:80", "www2": "10.0.0.3:80"} {
 			l.serveConns(originBehind(addr), connAuthServer(name))
-			l.serveAgent(name, addr, &Site{Origins: []*Origin{newTestOrigin("web", originBehind(addr))}})
+			l.serveAgent(name, addr, &Settings{Origins: []*Origin{newTestOrigin("web", originBehind(addr))}})
 		}
 		h := l.serveAgent("front", frontAddr, l.webSite("order www1 www2"))
 		alice, bob := l.newConnClient(clientAddr), l.newConnClient("192.0.2.8")
@@ -232,7 +232,7 @@ func TestConnAuthOfSeveralClientsOnOneConnection(t *testing.T) {
 
 func testMultipleLogins(t *testing.T, trusted []netip.Prefix) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.startLoginFarm(func(s *Site) { s.Trusted = trusted })
+		l.startLoginFarm(func(s *Settings) { s.Trusted = trusted })
 		proxy := l.newConnClient(clientAddr)
 		for i := range pool.MaxPinnedConns {
 			from, user := fmt.Sprintf("X-Forwarded-For: 198.51.100.%d", i+1), fmt.Sprintf("user%d", i)
@@ -304,7 +304,7 @@ func TestConnAuthAtAnAgentThatRefuses(t *testing.T) {
 			if name == "www1" {
 				o.Ready = func() (bool, string) { return !down.Load(), "" }
 			}
-			l.serveAgent(name, addr, &Site{Origins: []*Origin{o}})
+			l.serveAgent(name, addr, &Settings{Origins: []*Origin{o}})
 		}
 		l.serveAgent("front", frontAddr, l.webSite("order www1 www2"))
 		alice := l.newConnClient(clientAddr)
@@ -325,7 +325,7 @@ func TestConnAuthAtAnAgentThatRefuses(t *testing.T) {
 // that has been idle longest is closed, and its client must log in again.
 func TestPinnedConnectionsYield(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.startLoginFarm(func(s *Site) { s.Physicals = map[string]Reach{"web": {Conns: 2}} })
+		l.startLoginFarm(func(s *Settings) { s.Physicals = map[string]ConnSettings{"web": {Conns: 2}} })
 		alice, bob := l.newConnClient(clientAddr), l.newConnClient("192.0.2.8")
 		alice.login("alice")
 		bob.login("bob")
@@ -347,7 +347,7 @@ func TestPinnedConnectionsYield(t *testing.T) {
 // other requests are waiting for a connection.
 func TestPinnedConnectionsDoNotYieldDuringHandshake(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.startLoginFarm(func(s *Site) { s.Physicals = map[string]Reach{"web": {Conns: 1}} })
+		l.startLoginFarm(func(s *Settings) { s.Physicals = map[string]ConnSettings{"web": {Conns: 1}} })
 		alice, other := l.newConnClient(clientAddr), l.newConnClient("192.0.2.8")
 		asked := alice.get("Authorization: NTLM hello")
 		got := make(chan string, 1)
@@ -406,25 +406,25 @@ func TestConnAuthInAllTopologies(t *testing.T) {
 	off := node.Standing{Off: true}
 	for _, tc := range []struct {
 		what  string
-		site  func(l *lab, s *Site)
+		site  func(l *lab, s *Settings)
 		farms func() []node.FarmInfo
 		field string
 	}{
-		{"a fallback farm", func(l *lab, s *Site) {
+		{"a fallback farm", func(l *lab, s *Settings) {
 			s.Routes = l.routes(route.Route{Path: "/", Farm: "old", Chain: l.chain("shuffle")})
 		}, func() []node.FarmInfo { return []node.FarmInfo{farmInfo("old", off, "web", "")} }, "A: b"},
-		{"a fallback URL", func(l *lab, s *Site) {
+		{"a fallback URL", func(l *lab, s *Settings) {
 			s.Routes = l.routes(route.Route{Path: "/", Farm: "old", Chain: l.chain("shuffle")})
 		}, func() []node.FarmInfo { return []node.FarmInfo{farmInfo("old", off, "http://127.0.0.1:8080/", "")} }, "A: b"},
-		{"a cookie that names the member", func(_ *lab, s *Site) { s.Cookie = testCookie() }, nil, "stick"},
-		{"our own origin, without a route", func(_ *lab, s *Site) {
+		{"a cookie that names the member", func(_ *lab, s *Settings) { s.Cookie = testCookie() }, nil, "stick"},
+		{"our own origin, without a route", func(_ *lab, s *Settings) {
 			s.Routes, s.Origins = nil, []*Origin{newTestOrigin("web", "127.0.0.1:8080")}
 		}, nil, "A: b"},
-		{"a PROXY header", func(_ *lab, s *Site) { s.Physicals = map[string]Reach{"web": {ProxyProtocol: 1}} }, nil, "A: b"},
+		{"a PROXY header", func(_ *lab, s *Settings) { s.Physicals = map[string]ConnSettings{"web": {ProxyProtocol: 1}} }, nil, "A: b"},
 	} {
 		t.Run(tc.what, func(t *testing.T) {
 			inLab(t, func(t *testing.T, l *lab) {
-				l.startLoginFarm(func(s *Site) { tc.site(l, s) })
+				l.startLoginFarm(func(s *Settings) { tc.site(l, s) })
 				if tc.what == "a PROXY header" {
 					l.serveConns("127.0.0.1:8080", func(n int, c net.Conn, r *bufio.Reader) {
 						if line, _ := r.ReadString('\n'); !strings.HasPrefix(line, "PROXY TCP4 192.0.2.") {
@@ -456,7 +456,9 @@ func TestConnAuthInAllTopologies(t *testing.T) {
 // If the member has closed the connection, the request uses a new one and the client logs in again.
 func TestConnAuthAfterConnectionClosed(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.startLoginFarm(func(s *Site) { s.Routes = l.routes(route.Route{Path: "/", Farm: "web", Chain: l.chain("order q p")}) })
+		l.startLoginFarm(func(s *Settings) {
+			s.Routes = l.routes(route.Route{Path: "/", Farm: "web", Chain: l.chain("order q p")})
+		})
 		l.serveConns("127.0.0.1:8081", func(n int, c net.Conn, r *bufio.Reader) {
 			go func() { time.Sleep(5 * time.Second); _ = c.Close() }()
 			connAuthServer("q")(n, c, r)

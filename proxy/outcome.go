@@ -59,7 +59,7 @@ type Outcome struct {
 	// "unfiltered" (the chain without its filters on load), "down" (a member that only failed its
 	// health check), "503", or "none" ("any" without candidates).
 	Empty string
-	// Cookies has a label for each routing cookie (see Site.Cookie): "stick", "stay" or "farm" if
+	// Cookies has a label for each routing cookie (see Settings.Cookie): "stick", "stay" or "farm" if
 	// it was followed; "moved" if its member or farm was unavailable; and "no_farm", "no_member",
 	// "repeated", "malformed", "unsigned", "expired", "too_far" or "too_many" if it was ignored.
 	Cookies []string
@@ -83,16 +83,16 @@ type Outcome struct {
 	// password in basic authentication.
 	WrongPassword bool
 	// ID is the request ID, as in {id}. It is always set if Err is, if Status is 400 or more, or if
-	// Site.Log is set. Otherwise it may be "".
+	// Settings.Log is set. Otherwise it may be "".
 	ID string
-	// RequestHeaders and ResponseHeaders hold the headers that Site.Log names, if they were present.
+	// RequestHeaders and ResponseHeaders hold the headers that Settings.Log names, if they were present.
 	// Several lines are joined, and values are truncated at 1,024 bytes. They outlive the Outcome.
 	RequestHeaders, ResponseHeaders map[string]string
 	// Forward is the farm name or URL of the last forward followed (see node.Forwards), or "".
 	Forward string
 	// Faults are the protocol violations in responses from members other than agents.
 	Faults []Fault
-	// TraceID is the trace ID in hexadecimal, also if it is not sampled; "" without Site.Tracing.
+	// TraceID is the trace ID in hexadecimal, also if it is not sampled; "" without Settings.Tracing.
 	TraceID string
 }
 

@@ -156,7 +156,7 @@ func (at *attempt) recordOverload(result node.Result) {
 }
 
 // overloadFindings reports the farms at whose members requests are queued.
-func (h *Handler) overloadFindings(now time.Time) (out []finding.Finding) {
+func (h *Proxy) overloadFindings(now time.Time) (out []finding.Finding) {
 	const maxNames, namingDelay = 5, 10 * time.Second
 	snap, site := h.cfg.Snapshot(), h.site.Load()
 	if snap == nil {

@@ -48,7 +48,7 @@ func TestWaitInAMovingQueueIsNoHang(t *testing.T) {
 					time.Sleep(25 * time.Second)
 				}
 			}))
-			l.startFrontAndMember(l.webSite(), Reach{})
+			l.startFrontAndMember(l.webSite(), ConnSettings{})
 			l.editServices(func(s *node.Service) { s.Queued, s.Completions = tc.queued, tc.completions })
 			snap := l.snapshot("front")
 			l.handler["front"].cfg.Snapshot = func() *node.Snapshot { return snap }

@@ -61,7 +61,7 @@ func (h ticketHolder) EditResponse(_ *filter.Request, res *filter.Response) {
 
 // siteWithTickets returns a site in which a ticketGuard protects /a. The guard takes the place of
 // another access rule, because only the router's own tests can add a kind of rule.
-func siteWithTickets(l *lab) (*Site, ticketGuard) {
+func siteWithTickets(l *lab) (*Settings, ticketGuard) {
 	site := l.siteWithRoutes(
 		route.Route{Name: "tickets", Path: "/a", Rules: route.Rules{ClientCert: true}},
 		route.Route{PathRegex: "^/old/(.*)", Farm: "web", To: "/a/{path.1}"},
@@ -119,7 +119,7 @@ func TestNewRuleIsExplained(t *testing.T) {
 		h := l.startHopWithSite(site, echo)
 		for path, from := range map[string]string{"/a": "route tickets", "/old/x": "route tickets, for the rewritten path"} {
 			rules := h.Explain(Question{Host: "x.test", Target: path, RouteOnly: true}).Rules
-			if !slices.Contains(rules, Met{"ticket", "required", from}) {
+			if !slices.Contains(rules, AppliedRule{"ticket", "required", from}) {
 				t.Errorf("%s is explained as %v", path, rules)
 			}
 		}

@@ -95,7 +95,7 @@ func TestRateHeadersOverHTTP2AndFromTheApplication(t *testing.T) {
 }
 
 // directPeers delivers rate limit messages between agents without any delay.
-type directPeers []*Handler
+type directPeers []*Proxy
 
 func (directPeers) SendingKey() uint8   { return 1 }
 func (directPeers) Secret(uint8) []byte { return []byte("secret") }

@@ -16,13 +16,13 @@ import (
 // forEachTopology runs test in two topologies: with the web server directly behind the front, and
 // with a second agent between them. The function site returns the front's configuration, which must
 // route to the farm "web".
-func forEachTopology(t *testing.T, site func(*lab) *Site, server http.HandlerFunc, test func(*testing.T, *lab)) {
+func forEachTopology(t *testing.T, site func(*lab) *Settings, server http.HandlerFunc, test func(*testing.T, *lab)) {
 	for _, way := range []string{"one agent", "two agents"} {
 		t.Run(way, func(t *testing.T) {
 			inLab(t, func(t *testing.T, l *lab) {
 				l.serve(localOriginAddr, server)
 				if way == "two agents" {
-					l.startFrontAndMember(site(l), Reach{})
+					l.startFrontAndMember(site(l), ConnSettings{})
 				} else {
 					l.addPhysical("web", "p", "http://"+localOriginAddr)
 					l.serveAgent("front", frontAddr, site(l))
@@ -34,7 +34,7 @@ func forEachTopology(t *testing.T, site func(*lab) *Site, server http.HandlerFun
 }
 
 // behindTLS returns a site that treats all requests as if they had arrived over HTTPS.
-func behindTLS(l *lab) *Site {
+func behindTLS(l *lab) *Settings {
 	s := l.webSite()
 	s.Listeners = []Listener{{BehindTLS: true}}
 	return s
@@ -100,7 +100,7 @@ func TestRedirectLoopIsReportedAndClears(t *testing.T) {
 
 func TestRedirectLoopOfARoute(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.serveAgent("front", frontAddr, &Site{Routes: l.routes(route.Route{Redirect: "http://example.com"})})
+		l.serveAgent("front", frontAddr, &Settings{Routes: l.routes(route.Route{Redirect: "http://example.com"})})
 		l.sendRepeatedly(1, rawRequest("GET", "/"))
 		l.wantLoop("http://example.com")
 		time.Sleep(11 * time.Minute)
@@ -168,7 +168,7 @@ func TestOrdinaryRedirectsAreNoLoop(t *testing.T) {
 		}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			site := func(l *lab) *Site {
+			site := func(l *lab) *Settings {
 				s := behindTLS(l)
 				s.Listeners[0].BehindTLS, s.Trusted = !tc.plain, []netip.Prefix{netip.MustParsePrefix("198.51.100.0/24")}
 				return s

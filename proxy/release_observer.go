@@ -36,7 +36,7 @@ type ReleaseSample struct {
 }
 
 // SetReleaseObserver installs o, or removes the observer if o is nil.
-func (h *Handler) SetReleaseObserver(o ReleaseObserver) {
+func (h *Proxy) SetReleaseObserver(o ReleaseObserver) {
 	if o == nil {
 		h.releaseObserver.Store(nil)
 	} else {

@@ -42,10 +42,10 @@ func TestChainMayOverruleARecruitment(t *testing.T) {
 		inLab(t, func(t *testing.T, l *lab) {
 			for i, name := range []string{"old", "new"} {
 				addr := fmt.Sprintf("10.0.0.%d:8000", 2+i)
-				l.addNode(name, addr, "web").Direct = true
+				l.addNode(name, addr, "web").AnnounceOnly = true
 				l.serve(addr, respondWithName(name))
 			}
-			h := l.serveAgent("front", frontAddr, &Site{Routes: l.routes(route.Route{Farm: "web", Chain: builtinChain(t, tc.chain...)})})
+			h := l.serveAgent("front", frontAddr, &Settings{Routes: l.routes(route.Route{Farm: "web", Chain: builtinChain(t, tc.chain...)})})
 			h.SetReleaseObserver(greedyObserver{})
 			for range 4 {
 				if got := l.send(tc.request).body; got != tc.want {
@@ -91,7 +91,7 @@ func TestQueueExcusesOnlyRequestsThatMayBeInIt(t *testing.T) {
 			}))
 			site, hangs := l.webSite(), new(hangCounter)
 			if tc.twoAgents {
-				l.startFrontAndMember(site, Reach{})
+				l.startFrontAndMember(site, ConnSettings{})
 			} else {
 				l.addNode("front", frontAddr, "web").Interval = time.Hour
 				site.Origins = []*Origin{newTestOrigin("web", localOriginAddr)}

@@ -63,7 +63,7 @@ func (l *lab) startLongRequest(dir, kind string, http2 bool) {
 
 // newLargeSite returns a site with large data structures, and a function that lists which of them
 // have not yet been garbage collected.
-func newLargeSite(l *lab) (_ *Site, retained func() []string) {
+func newLargeSite(l *lab) (_ *Settings, retained func() []string) {
 	var denied, allowed []netip.Prefix
 	for i := range 200 {
 		denied = append(denied, netip.PrefixFrom(netip.AddrFrom4([4]byte{11, 0, byte(i), 1}), 32))
@@ -95,7 +95,7 @@ func TestLongRequestsReleaseTheOldSite(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.streams = true
 		l.addAuthService()
-		front := l.startHopWithSite(&Site{}, holdRequest)
+		front := l.startHopWithSite(&Settings{}, holdRequest)
 		retained, open := map[string]func() []string{}, 0
 		for _, dir := range []string{"", "/chain", "/prefix", "/captures"} {
 			for _, kind := range longRequests {
@@ -103,7 +103,7 @@ func TestLongRequestsReleaseTheOldSite(t *testing.T) {
 					if kind == "websocket" && http2 {
 						continue // net/http cannot open one
 					}
-					var site *Site
+					var site *Settings
 					site, retained[fmt.Sprintf("%s/%s, HTTP/2 %v", dir, kind, http2)] = newLargeSite(l)
 					front.SetSite(site)
 					member := *site
@@ -117,7 +117,7 @@ func TestLongRequestsReleaseTheOldSite(t *testing.T) {
 			}
 		}
 		for _, h := range l.handler {
-			h.SetSite(&Site{})
+			h.SetSite(&Settings{})
 			if h.InFlight() != open {
 				t.Fatalf("%d requests are open, want %d", h.InFlight(), open)
 			}

@@ -24,26 +24,26 @@ const (
 )
 
 // queueLayouts each start a site with a queue before a web server that takes one request at a time.
-var queueLayouts = map[string]func(l *lab, front *Site){
-	"own origin": func(l *lab, front *Site) {
+var queueLayouts = map[string]func(l *lab, front *Settings){
+	"own origin": func(l *lab, front *Settings) {
 		l.addNode("front", frontAddr, "web").Interval = time.Hour
 		front.Origins = []*Origin{newLimitedOrigin()}
 		l.serveAgent("front", frontAddr, front)
 	},
-	"hop": func(l *lab, front *Site) {
+	"hop": func(l *lab, front *Settings) {
 		l.addNode("front", frontAddr).Interval = time.Hour
 		l.addNode("member", agentAt(0), "web").Interval = time.Hour
-		l.serveAgent("member", agentAt(0), &Site{
+		l.serveAgent("member", agentAt(0), &Settings{
 			Origins: []*Origin{newLimitedOrigin()}, Responses: errorPageRules(l.t, "member", "5xx"),
 		})
 		l.serveAgent("front", frontAddr, front)
 	},
-	"hop with connections": func(l *lab, front *Site) {
-		l.startFrontAndMember(front, Reach{Conns: 1, Queue: time.Minute})
+	"hop with connections": func(l *lab, front *Settings) {
+		l.startFrontAndMember(front, ConnSettings{Conns: 1, Queue: time.Minute})
 	},
-	"static server": func(l *lab, front *Site) {
+	"static server": func(l *lab, front *Settings) {
 		l.addPhysical("web", "p", "http://"+localOriginAddr)
-		front.Physicals = map[string]Reach{"web": {Conns: 1, Queue: time.Minute}}
+		front.Physicals = map[string]ConnSettings{"web": {Conns: 1, Queue: time.Minute}}
 		l.serveAgent("front", frontAddr, front)
 	},
 }
@@ -56,7 +56,7 @@ func newLimitedOrigin() *Origin {
 }
 
 // forQueueLayouts runs test in each layout. occupy fills the web server for pageTime.
-func forQueueLayouts(t *testing.T, site func(*lab) *Site, test func(t *testing.T, l *lab, occupy func())) {
+func forQueueLayouts(t *testing.T, site func(*lab) *Settings, test func(t *testing.T, l *lab, occupy func())) {
 	for name, start := range queueLayouts {
 		t.Run(name, func(t *testing.T) {
 			inLab(t, func(t *testing.T, l *lab) {
@@ -79,7 +79,7 @@ func forQueueLayouts(t *testing.T, site func(*lab) *Site, test func(t *testing.T
 	}
 }
 
-func reloadingSite(l *lab) *Site {
+func reloadingSite(l *lab) *Settings {
 	s := l.webSite()
 	s.ReloadPage, s.Trusted = true, []netip.Prefix{netip.MustParsePrefix("192.0.2.200/32")}
 	return s
@@ -89,25 +89,29 @@ func isReloadPage(r reply) bool { return strings.Contains(r.body, "location.relo
 
 // No combination of features may change the page, retry the request or blame the member.
 func TestReloadPageWithOtherFeatures(t *testing.T) {
-	features := map[string]func(*lab, *Site, *route.Route){
-		"error pages": func(l *lab, s *Site, _ *route.Route) {
+	features := map[string]func(*lab, *Settings, *route.Route){
+		"error pages": func(l *lab, s *Settings, _ *route.Route) {
 			s.Responses = errorPageRules(l.t, "site", "5xx")
 			s.Responses.InterceptErrors = new(true)
 		},
-		"header rules": func(_ *lab, _ *Site, r *route.Route) {
+		"header rules": func(_ *lab, _ *Settings, r *route.Route) {
 			r.ResponseFields = []route.Field{
 				{Name: "Content-Security-Policy", Value: "img-src *"}, {Name: "Cache-Control", Value: "max-age=60"},
 			}
 			r.RequestFields = []route.Field{{Name: "Sec-Fetch-Site", Value: "same-origin"}}
 		},
-		"compression": func(_ *lab, _ *Site, r *route.Route) { r.Responses = &route.ResponseRules{Compress: []string{"gzip"}} },
-		"retry_on":    func(_ *lab, _ *Site, r *route.Route) { r.RetryOn = []int{503} },
-		"hedge":       func(_ *lab, _ *Site, r *route.Route) { r.Hedge = true },
-		"hold":        func(_ *lab, _ *Site, r *route.Route) { r.Hold = time.Minute },
-		"retry_404":   func(_ *lab, _ *Site, r *route.Route) { r.Retry404 = new(true) },
-		"rewrite":     func(_ *lab, _ *Site, r *route.Route) { r.To = "/app/" },
-		"allow":       func(_ *lab, _ *Site, r *route.Route) { r.Allow = []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0")} },
-		"when_empty":  func(_ *lab, _ *Site, r *route.Route) { r.WhenEmpty = "any" },
+		"compression": func(_ *lab, _ *Settings, r *route.Route) {
+			r.Responses = &route.ResponseRules{Compress: []string{"gzip"}}
+		},
+		"retry_on":  func(_ *lab, _ *Settings, r *route.Route) { r.RetryOn = []int{503} },
+		"hedge":     func(_ *lab, _ *Settings, r *route.Route) { r.Hedge = true },
+		"hold":      func(_ *lab, _ *Settings, r *route.Route) { r.Hold = time.Minute },
+		"retry_404": func(_ *lab, _ *Settings, r *route.Route) { r.Retry404 = new(true) },
+		"rewrite":   func(_ *lab, _ *Settings, r *route.Route) { r.To = "/app/" },
+		"allow": func(_ *lab, _ *Settings, r *route.Route) {
+			r.Allow = []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0")}
+		},
+		"when_empty": func(_ *lab, _ *Settings, r *route.Route) { r.WhenEmpty = "any" },
 	}
 	for seed := range uint64(8) {
 		random := rand.New(rand.NewPCG(seed, 0))
@@ -117,7 +121,7 @@ func TestReloadPageWithOtherFeatures(t *testing.T) {
 				chosen = append(chosen, name)
 			}
 		}
-		site := func(l *lab) *Site {
+		site := func(l *lab) *Settings {
 			s, r := reloadingSite(l), route.Route{Farm: "web", Chain: l.chain()}
 			for _, name := range chosen {
 				features[name](l, s, &r)
@@ -182,7 +186,7 @@ func TestOnlyAStrangersBrowserGetsTheReloadPage(t *testing.T) {
 }
 
 func TestReloadPageCanBeTurnedOff(t *testing.T) {
-	forQueueLayouts(t, func(l *lab) *Site { return l.webSite() }, func(t *testing.T, l *lab, occupy func()) {
+	forQueueLayouts(t, func(l *lab) *Settings { return l.webSite() }, func(t *testing.T, l *lab, occupy func()) {
 		occupy()
 		began := time.Now()
 		r := l.get("/page/1", browserHeaders)

@@ -455,7 +455,7 @@ func (p *bodyPump) read(space []byte) []byte {
 	return space[:n]
 }
 
-// readClient reads from the client within Site.ClientIdle. In duplex mode it keeps waiting, because
+// readClient reads from the client within Settings.ClientIdle. In duplex mode it keeps waiting, because
 // the stream is idle only if nothing moves in either direction.
 func (p *bodyPump) readClient(space []byte, now time.Time) (n int, err error) {
 	for {

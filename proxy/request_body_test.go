@@ -149,7 +149,7 @@ func TestSilentClients(t *testing.T) {
 			l.streams = true
 			l.addPhysical("web", "p", "http://127.0.0.1:8080")
 			l.serve("127.0.0.1:8080", http.HandlerFunc(echo))
-			l.serveAgent("front", frontAddr, &Site{
+			l.serveAgent("front", frontAddr, &Settings{
 				Routes:     l.routes(route.Route{Host: []string{"x"}, Farm: "web", Chain: l.chain()}),
 				StatusPath: "/backhand/", Status: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}),
 			})
@@ -358,7 +358,7 @@ func TestUnwantedBody(t *testing.T) {
 						_, _ = io.WriteString(c, "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok")
 					}
 				})
-				h := l.serveAgent("front", frontAddr, &Site{Origins: []*Origin{newTestOrigin("web", localOriginAddr)}, Routes: l.streamingRoutes()})
+				h := l.serveAgent("front", frontAddr, &Settings{Origins: []*Origin{newTestOrigin("web", localOriginAddr)}, Routes: l.streamingRoutes()})
 				const addr = "10.0.0.1:81"
 				srv, ln := h.NewServer(ServerConfig{}), l.net.Listen(addr)
 				go func() { _ = srv.Serve(halfCloseListener{ln}) }()

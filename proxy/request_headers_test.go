@@ -29,8 +29,8 @@ func TestForwardedPort(t *testing.T) {
 		l.addPhysical("web", "app1", "http://127.0.0.1:8080")
 		var seen []string
 		l.serve("127.0.0.1:8080", http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { seen = r.Header["X-Forwarded-Port"] }))
-		h := l.serveAgent("front", frontAddr, &Site{})
-		l.serveAgent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8080")}})
+		h := l.serveAgent("front", frontAddr, &Settings{})
+		l.serveAgent("www1", "10.0.0.2:80", &Settings{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8080")}})
 		const proxyAddr = "192.0.2.9"
 		for _, member := range []string{"app1", "www1"} {
 			s := l.webSite("order " + member)
@@ -68,8 +68,8 @@ func TestBodiesHaveALength(t *testing.T) {
 		})
 		l.serve("127.0.0.1:8080", see)
 		l.serveH2C("127.0.0.1:8082", see)
-		h := l.serveAgent("front", frontAddr, &Site{})
-		l.serveAgent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8080")}})
+		h := l.serveAgent("front", frontAddr, &Settings{})
+		l.serveAgent("www1", "10.0.0.2:80", &Settings{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8080")}})
 		for _, member := range []string{"app1", "www1", "app2"} {
 			h.SetSite(l.webSite("order " + member))
 			for _, tc := range []struct{ what, request, want string }{
@@ -242,10 +242,10 @@ func TestRawUTF8PassesAndObeysAccessRules(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.serve(localOriginAddr, http.HandlerFunc(echo))
 		closed := route.Rules{Allow: []netip.Prefix{}}
-		l.startFrontAndMember(&Site{Routes: l.routes(
+		l.startFrontAndMember(&Settings{Routes: l.routes(
 			route.Route{Farm: "web", Chain: l.chain()}, route.Route{Path: "/büro", Rules: closed},
 			route.Route{Path: "/caf%C3%A9", Rules: closed}, route.Route{Files: []string{"ö*"}, Rules: closed},
-		)}, Reach{})
+		)}, ConnSettings{})
 		for target, want := range map[string]int{
 			"/größe/voilà?q=größe": 200, "/?latin1=gr\xf6\xdfe": 200,
 			"/büro/a": 403, "/b%c3%bcro": 403, "/café": 403, "/a/öl": 403,
@@ -262,7 +262,7 @@ func TestRawUTF8PassesAndObeysAccessRules(t *testing.T) {
 func TestSignedExpectReachesOrigin(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.serve(localOriginAddr, http.HandlerFunc(echo))
-		l.startFrontAndMember(l.webSite(), Reach{})
+		l.startFrontAndMember(l.webSite(), ConnSettings{})
 		for _, rest := range []string{"0\r\n\r\n", "2\r\n\r\nhi"} {
 			c := l.conn(clientAddr, frontAddr)
 			write(t, c, "PUT / HTTP/1.1\r\nHost: x\r\nExpect: 100-Continue\r\n"+
@@ -289,14 +289,14 @@ func TestViaOverAHop(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
 		l.addNode("www1", "10.0.0.2:80", "web")
-		l.addNode("direct", "10.0.0.3:80", "web").Direct = true
+		l.addNode("direct", "10.0.0.3:80", "web").AnnounceOnly = true
 		var seen []string
 		see := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { seen = r.Header["Via"] })
 		l.serve("127.0.0.1:8080", see)
 		l.serve("10.0.0.3:80", see)
 		front, www1 := headers.Pseudonym(idOf("front")), headers.Pseudonym(idOf("www1"))
 		h := l.serveAgent("front", frontAddr, l.webSite())
-		behind := l.serveAgent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8080")}})
+		behind := l.serveAgent("www1", "10.0.0.2:80", &Settings{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8080")}})
 		for _, tc := range []struct {
 			what, member string
 			via          bool
@@ -310,7 +310,7 @@ func TestViaOverAHop(t *testing.T) {
 			s := l.webSite("order " + tc.member)
 			s.Via = tc.via
 			h.SetSite(s)
-			behind.SetSite(&Site{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8080")}, Via: tc.via})
+			behind.SetSite(&Settings{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8080")}, Via: tc.via})
 			l.get("/", "Via: 1.0 x")
 			if !slices.Equal(seen, tc.want) {
 				t.Errorf("%s: the server received Via %q, want %q", tc.what, seen, tc.want)
@@ -355,7 +355,7 @@ func TestLoopsOverOtherProxies(t *testing.T) {
 			l.serve("10.0.0.9:8080", back(frontAddr))
 			l.serve("127.0.0.1:8080", back(frontAddr))
 			h := l.serveAgent("front", frontAddr, l.webSite())
-			l.serveAgent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8080")}})
+			l.serveAgent("www1", "10.0.0.2:80", &Settings{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8080")}})
 			for _, member := range []string{"proxy", "www1"} {
 				for _, trusted := range []bool{false, true} {
 					s := l.webSite("order " + member)

@@ -27,7 +27,7 @@ func withoutRequestID(body string) string {
 func (l *lab) addLoggingAgent(name string, i int, farm string, h http.HandlerFunc) {
 	l.addNode(name, agentAt(i), farm)
 	l.serve(originAt(i), h)
-	l.serveAgent(name, agentAt(i), &Site{
+	l.serveAgent(name, agentAt(i), &Settings{
 		Origins: []*Origin{newTestOrigin(farm, originAt(i))}, Log: &LogFields{}, ResponseHead: time.Minute,
 		Trusted: []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0")},
 	})
@@ -55,7 +55,7 @@ func TestRequestIDIsSharedByRetriesAndSubrequests(t *testing.T) {
 			l.addLoggingAgent("b", 1, "web", echo)
 			l.addLoggingAgent("auth", 2, "auth", respondWithName("ok"))
 			id := []route.Field{{Name: "X-Id", Value: "{id}"}}
-			l.serveAgent("front", frontAddr, &Site{Routes: l.routes(route.Route{
+			l.serveAgent("front", frontAddr, &Settings{Routes: l.routes(route.Route{
 				Farm: "web", Chain: l.chain("order a b"),
 				Rules: route.Rules{ForwardAuth: l.forwardAuth(), RequestFields: id, ResponseFields: id},
 			})})
@@ -180,7 +180,7 @@ func TestErrorResponsesShowRequestID(t *testing.T) {
 		pages := errorPageRules(t, "page", "5xx")
 		pages.InterceptErrors = new(true)
 		header := func(f route.Field) route.Rules { return route.Rules{ResponseFields: []route.Field{f}} }
-		l.serveAgent("front", frontAddr, &Site{Routes: l.routes(
+		l.serveAgent("front", frontAddr, &Settings{Routes: l.routes(
 			route.Route{Farm: "web", Chain: l.chain()},
 			route.Route{Path: "/empty", Farm: "none", Chain: l.chain()},
 			route.Route{Path: "/answer", Answer: 404},

@@ -1,8 +1,8 @@
 package proxy
 
 import (
-	"backhand/proxy/h1"
 	"backhand/proxy/errorpage"
+	"backhand/proxy/h1"
 	"backhand/proxy/internal/failure"
 	"backhand/proxy/internal/filter"
 	"backhand/proxy/internal/headers"

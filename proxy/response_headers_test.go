@@ -31,11 +31,11 @@ func respondWithStatus(w http.ResponseWriter, r *http.Request) {
 }
 
 func TestResponseHeadersOfEachSource(t *testing.T) {
-	site := func(l *lab) *Site {
+	site := func(l *lab) *Settings {
 		l.reg = candidacy.Builtin()
 		pages := errorPageRules(l.t, "site", "5xx")
 		pages.InterceptErrors = new(true)
-		return &Site{
+		return &Settings{
 			Responses: pages, Listeners: []Listener{{ResponseFields: []route.Field{{Name: "X-Listener", Value: "1"}}}},
 			Routes: l.routes(
 				route.Route{Path: "/public", Farm: "web", To: "/app", Chain: l.chain("addSession"), Rules: route.Rules{
@@ -82,7 +82,7 @@ func TestResponseHeadersOfEachSource(t *testing.T) {
 }
 
 func TestHeaderRulesApplyToEarlyHints(t *testing.T) {
-	site := func(l *lab) *Site {
+	site := func(l *lab) *Settings {
 		return l.siteWithRoutes(route.Route{Path: "/", Farm: "web", Rules: route.Rules{ResponseFields: []route.Field{
 			{Name: "Link", Regex: "http://localhost"},
 			{Name: "X-Removed"},

@@ -15,7 +15,7 @@ import (
 // speed, while its goroutine sends it at the client's speed. That goroutine is the only writer to
 // the client until wait returns.
 type responseQueue struct {
-	h        *Handler
+	h        *Proxy
 	out      filter.Body
 	timeouts *timeoutState // woken if the client fails
 	pipe     *spool.Pipe
@@ -24,7 +24,7 @@ type responseQueue struct {
 }
 
 // startResponseQueue starts sending the headers and the queued body to out.
-func (h *Handler) startResponseQueue(cfg spool.Config, out filter.Body, t *timeoutState) *responseQueue {
+func (h *Proxy) startResponseQueue(cfg spool.Config, out filter.Body, t *timeoutState) *responseQueue {
 	q := &responseQueue{h: h, out: out, timeouts: t, pipe: h.spool.NewPipe(cfg), sent: make(chan error, 1)}
 	t.wakeable = true
 	go func() { q.sent <- q.send() }()

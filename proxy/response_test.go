@@ -87,7 +87,7 @@ func TestResponsesReachClientsComplete(t *testing.T) {
 
 // startAgentChain starts one or two agents in front of the server at localOriginAddr.
 func (l *lab) startAgentChain(agents int) {
-	site := &Site{Origins: []*Origin{newTestOrigin("web", localOriginAddr)}}
+	site := &Settings{Origins: []*Origin{newTestOrigin("web", localOriginAddr)}}
 	if agents == 2 {
 		l.addNode("front", frontAddr)
 		l.addNode("www1", "10.0.0.2:80", "web")
@@ -142,7 +142,7 @@ func TestALongResponseHoldsNoSnapshot(t *testing.T) {
 				}))
 				l.addPhysical("web", "p", "http://127.0.0.1:8081")
 				l.addPhysical("web", "q", "http://127.0.0.1:8082")
-				h := l.serveAgent("front", frontAddr, &Site{Routes: l.routes(route.Route{
+				h := l.serveAgent("front", frontAddr, &Settings{Routes: l.routes(route.Route{
 					Path: "/", Farm: "web", Chain: l.chain("order p"), RetryOn: row.retryOn,
 				})})
 				farm, other := weak.Make(h.cfg.Snapshot().Farm("web")), weak.Make(findMember(h, "q"))
@@ -163,7 +163,7 @@ func TestALongResponseHoldsNoSnapshot(t *testing.T) {
 	}
 }
 
-func findMember(h *Handler, name string) *node.Physical {
+func findMember(h *Proxy, name string) *node.Physical {
 	for _, m := range h.cfg.Snapshot().Farm("web").Members {
 		if m.Name == name {
 			return m.Physical

@@ -46,7 +46,7 @@ func TestMemberLatencyCountsTimeToHeaders(t *testing.T) {
 			var counters []*node.Live
 			if tt.hop {
 				_, member := startTwoAgents(l)
-				member.SetSite(&Site{Origins: []*Origin{newTestOrigin("web", "10.0.0.9:80")}})
+				member.SetSite(&Settings{Origins: []*Origin{newTestOrigin("web", "10.0.0.9:80")}})
 				counters = append(counters, member.cfg.Snapshot().Farm("web").Self.Live)
 			} else {
 				l.addPhysical("web", "www1", "http://10.0.0.9")

@@ -50,7 +50,7 @@ func newVersionFarm(l *lab, kind, spec string) *versionFarm {
 			addr = strings.TrimSuffix(addr, "00")
 		}
 		n := l.addNode(name, addr, "web")
-		n.Labels, n.Direct = labels, kind == "announce"
+		n.Labels, n.AnnounceOnly = labels, kind == "announce"
 		if len(parts) > 2 {
 			n.State = node.Draining
 		}
@@ -58,14 +58,14 @@ func newVersionFarm(l *lab, kind, spec string) *versionFarm {
 	l.addNode("front", frontAddr)
 	for i, o := range f.origins {
 		if kind == "agent" {
-			l.serveAgent(fmt.Sprint("m", i), fmt.Sprintf("10.0.0.%d:80", 100+i), &Site{Origins: []*Origin{o}})
+			l.serveAgent(fmt.Sprint("m", i), fmt.Sprintf("10.0.0.%d:80", 100+i), &Settings{Origins: []*Origin{o}})
 		}
 	}
 	r := route.Route{Farm: "web", Chain: l.chain(order)}
 	r.Retry404 = new(true)
 	withPage := route.Route{Path: "/page", Rules: route.Rules{Responses: errorPageRules(l.t, "page", "404")}}
 	withPage.Responses.InterceptErrors, withPage.Responses.InterceptStatuses = new(true), []string{"404"}
-	l.serveAgent("front", frontAddr, &Site{Routes: l.routes(r, withPage)})
+	l.serveAgent("front", frontAddr, &Settings{Routes: l.routes(r, withPage)})
 	return f
 }
 
@@ -191,10 +191,10 @@ func TestRetry404KeepsStickySession(t *testing.T) {
 			if errs != nil {
 				t.Fatal(errs)
 			}
-			l.handler["front"].SetSite(&Site{Routes: l.routes(route.Route{Farm: "web", Chain: chain})})
+			l.handler["front"].SetSite(&Settings{Routes: l.routes(route.Route{Farm: "web", Chain: chain})})
 			cookies := l.get("/").Cookies()
 			session := cookies[len(cookies)-1]
-			l.handler["front"].SetSite(&Site{Routes: l.routes(route.Route{Farm: "web", Chain: sticky, Rules: route.Rules{Retry404: new(true)}})})
+			l.handler["front"].SetSite(&Settings{Routes: l.routes(route.Route{Farm: "web", Chain: sticky, Rules: route.Rules{Retry404: new(true)}})})
 			res := l.get("/app.js", "Cookie: "+session.Name+"="+session.Value)
 			if got := fmt.Sprint(res.StatusCode, " ", res.body, " ", res.Header["Set-Cookie"]); got != want {
 				t.Errorf("repeat with status %s: got %q, want %q", spec, got, want)
@@ -258,7 +258,7 @@ func TestAssetsAreRetriedByDefault(t *testing.T) {
 			inLab(t, func(t *testing.T, l *lab) {
 				newVersionFarm(l, kind, tc.spec)
 				chain := l.chain("order m0 m1 m2")
-				l.handler["front"].SetSite(&Site{Routes: l.routes(route.Route{Farm: "web", Chain: chain},
+				l.handler["front"].SetSite(&Settings{Routes: l.routes(route.Route{Farm: "web", Chain: chain},
 					route.Route{Path: "/rewritten/", To: "/", Farm: "web", Chain: chain},
 					route.Route{Path: "/off/", Rules: route.Rules{Retry404: new(false)}})})
 				if res := l.send(tc.request); fmt.Sprint(res.StatusCode, " ", res.body) != tc.want {

@@ -23,13 +23,13 @@ import (
 
 // startTwoServers starts the static servers p and q with the given handlers, and a front that tries
 // p first.
-func (l *lab) startTwoServers(p, q func(n int, c net.Conn, r *bufio.Reader), change func(*Site, *route.Route)) *Handler {
+func (l *lab) startTwoServers(p, q func(n int, c net.Conn, r *bufio.Reader), change func(*Settings, *route.Route)) *Proxy {
 	l.addPhysical("web", "p", "http://127.0.0.1:8080")
 	l.addPhysical("web", "q", "http://127.0.0.1:8081")
 	l.serveConns("127.0.0.1:8080", p)
 	l.serveConns("127.0.0.1:8081", q)
 	rt := route.Route{Path: "/", Farm: "web", Chain: l.chain("order p q")}
-	s := &Site{}
+	s := &Settings{}
 	if change != nil {
 		change(s, &rt)
 	}
@@ -87,7 +87,7 @@ func TestRetryOn(t *testing.T) {
 		{"a response to HEAD has no body to discard", rawRequest("HEAD", "/"), 503, 200, "200 ", 2},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
-			l.startTwoServers(rawResponder(tc.status, "p"), rawResponder(tc.other, "q"), func(_ *Site, r *route.Route) { r.RetryOn = []int{500, 503, 504} })
+			l.startTwoServers(rawResponder(tc.status, "p"), rawResponder(tc.other, "q"), func(_ *Settings, r *route.Route) { r.RetryOn = []int{500, 503, 504} })
 			got := l.send(tc.request)
 			o := l.outcome()
 			if s := fmt.Sprint(got.StatusCode, " ", got.body); (s != tc.want && s != strings.TrimSpace(tc.want)) || o.Attempts != tc.attempts {
@@ -110,7 +110,7 @@ func TestRetryOn(t *testing.T) {
 // own response, not an error from the proxy.
 func TestRetryOnWithNoMemberLeft(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.startTwoServers(rawResponder(503, "p is busy"), rawResponder(200, "q"), func(_ *Site, r *route.Route) {
+		l.startTwoServers(rawResponder(503, "p is busy"), rawResponder(200, "q"), func(_ *Settings, r *route.Route) {
 			r.RetryOn, r.Chain = []int{503}, l.chain("order p")
 		})
 		got, o := l.get("/"), l.outcome()
@@ -208,7 +208,7 @@ func TestMemberCrashesDuringRequests(t *testing.T) {
 				}
 				h := l.serveAgent("front", frontAddr, l.webSite("order p q"))
 				if behindAgent {
-					l.serveAgent("p", "10.0.0.2:80", &Site{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8080")}})
+					l.serveAgent("p", "10.0.0.2:80", &Settings{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8080")}})
 				}
 				var wg sync.WaitGroup
 				for range gets {
@@ -297,7 +297,7 @@ func TestRetryOnAnotherMember(t *testing.T) {
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
 			l.streams = true
-			l.startTwoServers(tc.p, rawResponder(200, "q"), func(s *Site, _ *route.Route) { s.ResponseHead = 10 * time.Second })
+			l.startTwoServers(tc.p, rawResponder(200, "q"), func(s *Settings, _ *route.Route) { s.ResponseHead = 10 * time.Second })
 			got := l.send(tc.request)
 			o, p := l.outcome(), l.liveOf("web", "p")
 			if got.StatusCode != tc.status || o.Reason != tc.reason || o.Took != tc.took {
@@ -324,7 +324,7 @@ func TestMemberThatNeverReads(t *testing.T) {
 		{"a chunked body", "PUT / HTTP/1.1\nHost: x\nTransfer-Encoding: chunked\n\n30000\n" + strings.Repeat("x", 0x30000) + "\n0\n\n", 504},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
-			h := l.startTwoServers(func(_ int, c net.Conn, _ *bufio.Reader) { time.Sleep(time.Hour) }, rawResponder(200, "q"), func(s *Site, _ *route.Route) {
+			h := l.startTwoServers(func(_ int, c net.Conn, _ *bufio.Reader) { time.Sleep(time.Hour) }, rawResponder(200, "q"), func(s *Settings, _ *route.Route) {
 				s.ResponseHead, s.ClientIdle = 10*time.Second, 20*time.Second
 			})
 			got := l.send(tc.request)
@@ -469,7 +469,7 @@ func TestTotalTimeout(t *testing.T) {
 		{"in a long body of the request", slowly(100 << 10), neverRespond, 100, 504, "total", 0},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
-			h := l.startTwoServers(tc.p, rawResponder(200, "q"), func(s *Site, _ *route.Route) { s.Total = total })
+			h := l.startTwoServers(tc.p, rawResponder(200, "q"), func(s *Settings, _ *route.Route) { s.Total = total })
 			c := l.conn(clientAddr, frontAddr)
 			write(t, c, tc.request)
 			go func() {
@@ -577,7 +577,7 @@ func TestTLSWithABusyServer(t *testing.T) {
 			t.Cleanup(func() { _ = ln.Close(); time.Sleep(row.busy) })
 			l.addPhysical("web", "p", "https://"+addr)
 			site := l.webSite()
-			site.Physicals = map[string]Reach{"web": {TLS: &tls.Config{RootCAs: s.roots, ServerName: "shop.test", Time: func() time.Time { return cert.Leaf.NotAfter }}}}
+			site.Physicals = map[string]ConnSettings{"web": {TLS: &tls.Config{RootCAs: s.roots, ServerName: "shop.test", Time: func() time.Time { return cert.Leaf.NotAfter }}}}
 			l.serveAgent("front", frontAddr, site)
 			if got := l.get("/"); got.StatusCode != row.status {
 				t.Errorf("busy for %v: %d after %v, want %d (%v)", row.busy, got.StatusCode, l.outcome().Took, row.status, l.outcome().Err)

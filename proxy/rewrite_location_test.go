@@ -34,8 +34,8 @@ func TestRewriteLocationModes(t *testing.T) {
 			}
 			w.WriteHeader(http.StatusSeeOther)
 		}))
-		l.serveAgent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8080")}})
-		h := l.serveAgent("front", frontAddr, &Site{})
+		l.serveAgent("www1", "10.0.0.2:80", &Settings{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8080")}})
+		h := l.serveAgent("front", frontAddr, &Settings{})
 		once, twice := headersFor(public, "/git", "/git"), headersFor(public, "/git/git", "/git/git")
 		for mode, byPath := range map[string]map[string]http.Header{
 			"":       {"/aware": once, "/unaware": once},
@@ -52,7 +52,7 @@ func TestRewriteLocationModes(t *testing.T) {
 				}
 				narrower := route.Route{Name: "narrower", Path: "/git", When: `method == "GET"`, Rules: route.Rules{RewriteLocation: mode}}
 				for _, routes := range [][]route.Route{{own}, {overridden, narrower}} {
-					h.SetSite(&Site{Routes: l.routes(routes...)})
+					h.SetSite(&Settings{Routes: l.routes(routes...)})
 					for path, want := range byPath {
 						got := l.get("/git" + path).Header
 						for name := range want {
@@ -62,7 +62,7 @@ func TestRewriteLocationModes(t *testing.T) {
 						}
 					}
 					rules := h.Explain(Question{Host: "example.com", Target: "/git/aware"}).Rules
-					isListed := func(m Met) bool { return m.Key == "rewrite_location" && m.Value == mode }
+					isListed := func(m AppliedRule) bool { return m.Key == "rewrite_location" && m.Value == mode }
 					if slices.ContainsFunc(rules, isListed) != (mode != "") {
 						t.Errorf("mode %q is explained as %v", mode, rules)
 					}
@@ -79,8 +79,8 @@ func TestCallbackKeepsItsLocation(t *testing.T) {
 		l.addNode("www1", "10.0.0.2:80", "web")
 		l.addPhysical("web", "app1", "http://127.0.0.1:8080")
 		l.serve("127.0.0.1:8080", http.RedirectHandler(callback, http.StatusFound))
-		l.serveAgent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8080")}})
-		h := l.serveAgent("front", frontAddr, &Site{})
+		l.serveAgent("www1", "10.0.0.2:80", &Settings{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8080")}})
+		h := l.serveAgent("front", frontAddr, &Settings{})
 		for _, member := range []string{"app1", "www1"} {
 			h.SetSite(l.webSite("order " + member))
 			if got := l.get("/?to=http%3A%2F%2Flocalhost%3A8080%2Fcb").Header.Get("Location"); got != callback {

@@ -33,8 +33,8 @@ func TestMemberPathIsPrepended(t *testing.T) {
 		l.serve("127.0.0.1:8080", http.HandlerFunc(echo))
 		l.serve("127.0.0.1:8081", http.HandlerFunc(echo))
 		l.serveH2C("127.0.0.1:8082", http.HandlerFunc(echo))
-		l.serveAgent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8080")}})
-		h := l.serveAgent("front", frontAddr, &Site{})
+		l.serveAgent("www1", "10.0.0.2:80", &Settings{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8080")}})
+		h := l.serveAgent("front", frontAddr, &Settings{})
 		for _, tc := range []struct{ what, member, to, target, want string }{
 			{"no path in the URL", "plain", "", "/public/x?y", "/public/x?y"},
 			{"a slash alone", "slash", "", "/public/x?y", "/public/x?y"},
@@ -57,7 +57,7 @@ func TestMemberPathIsPrepended(t *testing.T) {
 			if tc.to != "" {
 				rt.Path, rt.To = "/public", tc.to
 			}
-			h.SetSite(&Site{Routes: l.routes(rt)})
+			h.SetSite(&Settings{Routes: l.routes(rt)})
 			for how, req := range map[string]string{
 				"":                 rawRequest("GET", tc.target),
 				" (absolute form)": "GET http://example.com" + tc.target + " HTTP/1.1\nHost: example.com\n\n",
@@ -91,7 +91,7 @@ func TestRetryUsesTheNextMembersPath(t *testing.T) {
 		l.addPhysical("web", "plain", "http://127.0.0.1:8083")
 		l.serve("127.0.0.1:8082", http.HandlerFunc(echo))
 		l.serve("127.0.0.1:8083", http.HandlerFunc(echo))
-		h := l.serveAgent("front", frontAddr, &Site{})
+		h := l.serveAgent("front", frontAddr, &Settings{})
 		for order, want := range map[string]string{"order gone app": "/app/x", "order gone plain": "/x"} {
 			h.SetSite(l.webSite(order))
 			got := l.get("/x")
@@ -108,7 +108,7 @@ func TestPathEscapingMemberPathIsRejected(t *testing.T) {
 		l.addPhysical("web", "app", "http://127.0.0.1:8081/app")
 		l.addPhysical("web", "plain", "http://127.0.0.1:8081")
 		l.serve("127.0.0.1:8081", http.HandlerFunc(echo))
-		h := l.serveAgent("front", frontAddr, &Site{})
+		h := l.serveAgent("front", frontAddr, &Settings{})
 		for _, tc := range []struct {
 			what, target string
 			want         int
@@ -143,7 +143,7 @@ func TestRedirectToAMemberWithAPath(t *testing.T) {
 		l.addNode("front", frontAddr)
 		l.addPhysical("web", "app", "http://127.0.0.1:8081/app")
 		chain := l.chain("redirect other.example")
-		h := l.serveAgent("front", frontAddr, &Site{Routes: l.routes(route.Route{Farm: "web", Chain: chain})})
+		h := l.serveAgent("front", frontAddr, &Settings{Routes: l.routes(route.Route{Farm: "web", Chain: chain})})
 		if got := l.get("/../x"); got.StatusCode != 400 {
 			t.Errorf("a path that leads above it: got %d, Location %q", got.StatusCode, got.Header.Get("Location"))
 		}
@@ -151,7 +151,7 @@ func TestRedirectToAMemberWithAPath(t *testing.T) {
 			{"/plain/x?y", "http://other.example/app/plain/x?y", "/app/plain/x"},
 			{"/public/x?y", "http://other.example/app/reports/x?y", "/app/reports/x"},
 		} {
-			h.SetSite(&Site{Routes: l.routes(
+			h.SetSite(&Settings{Routes: l.routes(
 				route.Route{Path: "/plain", Farm: "web", Chain: chain}, route.Route{Path: "/public", To: "/reports", Farm: "web", Chain: chain},
 			)})
 			if got := l.get(tc.target); got.StatusCode != 302 || got.Header.Get("Location") != tc.to {
@@ -181,7 +181,7 @@ func TestMemberPathIsRemovedFromResponseURLs(t *testing.T) {
 			}
 			w.WriteHeader(303)
 		}))
-		h := l.serveAgent("front", frontAddr, &Site{})
+		h := l.serveAgent("front", frontAddr, &Settings{})
 		plain := answer.Clone()
 		plain.Set("Location", "http://example.com/app/reports/x")
 		for _, tc := range []struct {
@@ -202,7 +202,7 @@ func TestMemberPathIsRemovedFromResponseURLs(t *testing.T) {
 				"Set-Cookie":       {"a=b; Path=/public", "c=d; Path=/app; Secure", "e=f; Path=/"},
 			}},
 		} {
-			h.SetSite(&Site{Routes: l.routes(
+			h.SetSite(&Settings{Routes: l.routes(
 				route.Route{Path: "/public", To: "/reports", Farm: "web", Chain: l.chain("order " + tc.member)},
 				route.Route{Path: "/plain", Farm: "web", Chain: l.chain("order " + tc.member)},
 			)})
@@ -240,7 +240,7 @@ func TestMembersPathAllocatesNothing(t *testing.T) {
 		snap := node.NewSnapshot(node.Parts{
 			Taken: time.Now(), Live: node.NewLiveSet(), Physicals: []node.Physical{{Farm: "web", Name: "p", URL: u}},
 		})
-		h := New(Config{Snapshot: func() *node.Snapshot { return snap }, Done: func(*Outcome) {}}, &Site{Routes: routes})
+		h := New(Config{Snapshot: func() *node.Snapshot { return snap }, Done: func(*Outcome) {}}, &Settings{Routes: routes})
 		front, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)

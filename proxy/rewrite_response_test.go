@@ -34,8 +34,8 @@ func TestResponseURLsAreRewritten(t *testing.T) {
 		})
 		l.serve("127.0.0.1:8081", redirect)
 		l.serve("127.0.0.1:8080", redirect)
-		l.serveAgent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8080")}})
-		h := l.serveAgent("front", frontAddr, &Site{})
+		l.serveAgent("www1", "10.0.0.2:80", &Settings{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8080")}})
+		h := l.serveAgent("front", frontAddr, &Settings{})
 		mapped := http.Header{
 			"Location":         {"http://example.com/public/x"},
 			"Content-Location": {"/public/x.html"},
@@ -48,7 +48,7 @@ func TestResponseURLsAreRewritten(t *testing.T) {
 			if name == "app1" { // the origin of www1 listens on another port
 				plain.Set("Location", "http://example.com/app/x")
 			}
-			h.SetSite(&Site{Routes: l.routes(
+			h.SetSite(&Settings{Routes: l.routes(
 				route.Route{Path: "/public", To: "/app", Farm: "web", Chain: l.chain("order " + name)},
 				route.Route{Path: "/plain", Farm: "web", Chain: l.chain("order " + name)},
 			)})
@@ -72,7 +72,7 @@ func TestResponseURLsAreRewrittenBehindAProxy(t *testing.T) {
 		l.serve("127.0.0.1:8081", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Location", "http://web/app/x")
 		}))
-		s := &Site{Routes: l.routes(route.Route{Path: "/public", To: "/app", Farm: "web", Chain: l.chain()})}
+		s := &Settings{Routes: l.routes(route.Route{Path: "/public", To: "/app", Farm: "web", Chain: l.chain()})}
 		s.Trusted = []netip.Prefix{netip.MustParsePrefix(clientAddr + "/32")}
 		l.serveAgent("front", frontAddr, s)
 		for host, want := range map[string]string{
@@ -100,11 +100,11 @@ func TestRedirectsPointToTheProxy(t *testing.T) {
 			w.Header().Set("Location", strings.ReplaceAll(answer, "PATH", r.URL.Path+"/"))
 			w.WriteHeader(301)
 		}))
-		h := l.serveAgent("front", frontAddr, &Site{})
-		l.serveAgent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8080")}})
+		h := l.serveAgent("front", frontAddr, &Settings{})
+		l.serveAgent("www1", "10.0.0.2:80", &Settings{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8080")}})
 		proxied := []string{"X-Forwarded-For: 192.0.2.77", "X-Forwarded-Proto: https"}
 		for _, member := range []string{"app1", "www1"} {
-			s := &Site{
+			s := &Settings{
 				Origins: []*Origin{newTestOrigin("own", "127.0.0.1:8080")},
 				Routes: l.routes(
 					route.Route{Path: "/docs", Farm: "web", Chain: l.chain("order " + member)},

@@ -110,7 +110,7 @@ func TestAthena11HostOfAFarmIsReplacedAndThePathKept(t *testing.T) {
 			echo(w, r)
 		}))
 		// The routes correspond to Apache's "ProxyPass /reports/ http://farm_one/reports/".
-		l.serveAgent("front", frontAddr, &Site{Routes: l.routes(
+		l.serveAgent("front", frontAddr, &Settings{Routes: l.routes(
 			route.Route{Path: "/reports/", To: "/reports/", Farm: "farm_one", Chain: l.chain()},
 		)})
 		for _, tc := range []struct{ what, answer, want string }{
@@ -146,8 +146,8 @@ func TestRewritingForAllMembers(t *testing.T) {
 		}
 		l.serveH2C("127.0.0.1:8082", http.HandlerFunc(echo))
 		l.proofs = map[string]Proof{"front": newTestSigner("secret", enforce), "www1": newTestSigner("secret", enforce)}
-		site := func(own string) *Site {
-			return &Site{
+		site := func(own string) *Settings {
+			return &Settings{
 				Routes: l.routes(
 					route.Route{Path: "/public", To: "/app", Farm: "web", Chain: l.chain("shuffle")},
 					route.Route{Path: "/app", To: "/twice", Farm: "web", Chain: l.chain("shuffle")},
@@ -181,7 +181,7 @@ func TestPathEscapingTheRouteIsRejected(t *testing.T) {
 		l.addNode("front", frontAddr)
 		l.addPhysical("web", "app1", "http://127.0.0.1:8081")
 		l.serve("127.0.0.1:8081", http.HandlerFunc(echo))
-		h := l.serveAgent("front", frontAddr, &Site{Routes: l.routes(
+		h := l.serveAgent("front", frontAddr, &Settings{Routes: l.routes(
 			route.Route{Path: "/", To: "/app", Farm: "web", Chain: l.chain()},
 			route.Route{Path: "/plain", Farm: "web", Chain: l.chain()},
 		)})
@@ -208,9 +208,9 @@ func TestRedirectOfARouteThatRewrites(t *testing.T) {
 		l.addNode("front", frontAddr)
 		l.addNode("www1", "10.0.0.2:80", "web")
 		l.addPhysical("web", "app1", "http://127.0.0.1:8081")
-		h := l.serveAgent("front", frontAddr, &Site{})
+		h := l.serveAgent("front", frontAddr, &Settings{})
 		for name, want := range map[string]string{"www1": "http://other.example/public/x?y", "app1": "http://other.example/app/x?y"} {
-			h.SetSite(&Site{Routes: l.routes(
+			h.SetSite(&Settings{Routes: l.routes(
 				route.Route{Path: "/public", To: "/app", Farm: "web", Chain: l.chain("order "+name, "redirect other.example")},
 			)})
 			if got := l.get("/public/x?y"); got.StatusCode != 302 || got.Header.Get("Location") != want {
@@ -229,8 +229,8 @@ func TestClientIP(t *testing.T) {
 		l.addNode("www1", "10.0.0.2:80", "web")
 		l.addPhysical("web", "app1", "http://127.0.0.1:8080")
 		l.serve("127.0.0.1:8080", http.HandlerFunc(echo))
-		l.serveAgent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8080")}})
-		h := l.serveAgent("front", frontAddr, &Site{})
+		l.serveAgent("www1", "10.0.0.2:80", &Settings{Origins: []*Origin{newTestOrigin("web", "127.0.0.1:8080")}})
+		h := l.serveAgent("front", frontAddr, &Settings{})
 		const proxyAddr = "192.0.2.9"
 		for _, tc := range []struct {
 			what string

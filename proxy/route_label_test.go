@@ -34,7 +34,7 @@ func TestRequestsAreReportedUnderServingRoute(t *testing.T) {
 			l.addPhysical("web", "m", "http://"+agentAt(0))
 			l.serve(agentAt(0), respondWithName("m"))
 			routes := append(tc.added, route.Route{Name: "shop", Farm: "web", Chain: l.chain()})
-			h := l.serveAgent("front", frontAddr, &Site{Routes: l.routes(routes...)})
+			h := l.serveAgent("front", frontAddr, &Settings{Routes: l.routes(routes...)})
 			if res, o := l.get("/a/b"), l.outcome(); o.Route != tc.want || res.StatusCode != tc.status {
 				t.Errorf("%s: %d under %q, want %d under %q", tc.name, res.StatusCode, o.Route, tc.status, tc.want)
 			}

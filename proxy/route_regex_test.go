@@ -74,8 +74,8 @@ func TestRegexRewriteKeepsAccessRulesOfItsTarget(t *testing.T) {
 			t.Errorf("the office got %d", got)
 		}
 		e := front.Explain(Question{Host: "a", Target: "/x/admin?q"})
-		if e.To != "/admin?q" || !slices.Contains(e.Rules, Met{"path_regex", `^/x/(.*)`, "route /"}) ||
-			!slices.ContainsFunc(e.Rules, func(m Met) bool { return m.Key == "allow" && strings.Contains(m.From, "/admin") }) {
+		if e.To != "/admin?q" || !slices.Contains(e.Rules, AppliedRule{"path_regex", `^/x/(.*)`, "route /"}) ||
+			!slices.ContainsFunc(e.Rules, func(m AppliedRule) bool { return m.Key == "allow" && strings.Contains(m.From, "/admin") }) {
 			t.Errorf("explained as %s with %v", e.To, e.Rules)
 		}
 	})

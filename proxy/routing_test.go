@@ -50,7 +50,7 @@ func TestExplainAgreesWithRequests(t *testing.T) {
 			l.addPhysical(farm, farm, "http://127.0.0.1:808"+port+map[string]string{"files": "/below"}[farm])
 			l.serve("127.0.0.1:808"+port, respondWithName(farm))
 		}
-		h := l.serveAgent("front", frontAddr, &Site{
+		h := l.serveAgent("front", frontAddr, &Settings{
 			Routes: l.routes(
 				route.Route{Path: "/app", Farm: "web", Chain: l.chain()},
 				route.Route{Path: "/app/x", To: "/", Farm: "web", Chain: l.chain()},
@@ -118,7 +118,7 @@ func TestSpellingsInTheManual(t *testing.T) {
 			l.addPhysical(farm, farm, "http://"+addr)
 			l.serve(addr, http.HandlerFunc(echo))
 		}
-		l.serveAgent("front", frontAddr, &Site{
+		l.serveAgent("front", frontAddr, &Settings{
 			Routes: l.routes(
 				route.Route{Path: "/", Farm: "web", Chain: l.chain()},
 				route.Route{Path: "/app", Farm: "app", Chain: l.chain()},
@@ -160,7 +160,7 @@ func TestStatusPageSeesItsOwnPath(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("front", frontAddr)
 		page := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _, _ = io.WriteString(w, r.URL.Path+" "+r.URL.RawQuery) })
-		h := l.serveAgent("front", frontAddr, &Site{Status: page, StatusPath: "/backhand/"})
+		h := l.serveAgent("front", frontAddr, &Settings{Status: page, StatusPath: "/backhand/"})
 		for asked, want := range map[string]string{
 			"/backhand/": "/backhand/", "//backhand/": "/backhand/", "/backhand//": "/backhand/", "/backhand": "/backhand",
 			"//%62ackhand": "/backhand", "/./backhand//view%2Ejson": "/backhand/view.json", "/backhand;a/live;b": "/backhand/live",
@@ -170,7 +170,7 @@ func TestStatusPageSeesItsOwnPath(t *testing.T) {
 				t.Errorf("for %s the page is asked for %q, want %s", asked, got, want)
 			}
 		}
-		h.SetSite(&Site{Status: page, StatusPath: "/%c3%bcber/"})
+		h.SetSite(&Settings{Status: page, StatusPath: "/%c3%bcber/"})
 		if got := l.get("/%C3%BCber/x").body; got != "/%c3%bcber/x " {
 			t.Errorf("the page is asked for %q", got)
 		}

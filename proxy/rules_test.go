@@ -28,11 +28,11 @@ func basicAuthHeader(name, password string) string {
 }
 
 // siteWithRoutes returns a site with the given routes and a listener on port 80.
-func (l *lab) siteWithRoutes(list ...route.Route) *Site {
+func (l *lab) siteWithRoutes(list ...route.Route) *Settings {
 	for i := range list {
 		list[i].Chain = l.chain()
 	}
-	return &Site{
+	return &Settings{
 		Routes: l.routes(list...), Trusted: networks(tlsProxy + "/32"), Listeners: []Listener{{Port: 80}},
 		StatusPath: "/backhand/", Status: respondWithName("the map"),
 	}
@@ -40,7 +40,7 @@ func (l *lab) siteWithRoutes(list ...route.Route) *Site {
 
 // startHopWithSite starts a front and a member agent, both with site s. The member's origin serves
 // the farm web.
-func (l *lab) startHopWithSite(s *Site, web http.HandlerFunc) *Handler {
+func (l *lab) startHopWithSite(s *Settings, web http.HandlerFunc) *Proxy {
 	l.addNode("front", frontAddr)
 	l.addNode("a", "10.0.0.2:80", "web")
 	l.serve("127.0.0.1:8080", web)
@@ -57,13 +57,13 @@ func (l *lab) getAsHTTPS(client, target string, fields ...string) reply {
 }
 
 // newExplainHandler returns a Handler with the given routes, for tests that only call Explain.
-func newExplainHandler(t testing.TB, list ...route.Route) *Handler {
+func newExplainHandler(t testing.TB, list ...route.Route) *Proxy {
 	rs, err := NewRoutes(list)
 	if err != nil {
 		t.Fatal(err)
 	}
 	snap := node.NewSnapshot(node.Parts{Live: node.NewLiveSet()})
-	return New(Config{Snapshot: func() *node.Snapshot { return snap }}, &Site{Routes: rs, Listeners: []Listener{{Name: "a", Port: 80}, {Name: "b", Port: 8448}}})
+	return New(Config{Snapshot: func() *node.Snapshot { return snap }}, &Settings{Routes: rs, Listeners: []Listener{{Name: "a", Port: 80}, {Name: "b", Port: 8448}}})
 }
 
 func TestOrderOfRoutes(t *testing.T) {
@@ -320,7 +320,7 @@ func FuzzRouteLimits(f *testing.F) {
 
 func TestRouteRateLimit(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		site := func() *Site {
+		site := func() *Settings {
 			return l.siteWithRoutes(route.Route{Farm: "web"}, route.Route{Path: "/login", Rules: route.Rules{Rate: route.Rate{Requests: 6, Per: time.Minute, Burst: 2}}})
 		}
 		h := l.startHopWithSite(site(), echo)

@@ -26,7 +26,7 @@ import (
 
 // ServerConfig holds the connection settings of one listener. A reload may replace it.
 type ServerConfig struct {
-	// Name selects the entry in Site.Listeners.
+	// Name selects the entry in Settings.Listeners.
 	Name string
 	// NoHops rejects all hops on this listener.
 	NoHops bool
@@ -70,7 +70,7 @@ type Stats struct {
 
 // Server serves the connections of one listener.
 type Server struct {
-	h     *Handler
+	h     *Proxy
 	cfg   atomic.Pointer[serverConfig]
 	http2 h2.Server
 	http3 http3State
@@ -98,7 +98,7 @@ type serverConfig struct {
 }
 
 // NewServer returns a server whose requests h handles.
-func (h *Handler) NewServer(cfg ServerConfig) *Server {
+func (h *Proxy) NewServer(cfg ServerConfig) *Server {
 	s := &Server{h: h, stop: make(chan struct{})}
 	s.conns.all, s.conns.perAddr = map[*trackedConn]struct{}{}, map[netip.Addr]int{}
 	s.conns.wakeShutdown = make(chan struct{}, 1)
@@ -444,7 +444,7 @@ func negotiatedHTTP2(nc net.Conn) bool {
 	return ok && c.ConnectionState().NegotiatedProtocol == protoHTTP2
 }
 
-// setUpConn reads the PROXY header and performs the TLS handshake, together within Site.ClientHead.
+// setUpConn reads the PROXY header and performs the TLS handshake, together within Settings.ClientHead.
 // early is the data read beyond them.
 func (s *Server) setUpConn(t *trackedConn, cfg *serverConfig, header bool) (early []byte, ok bool) {
 	a := &t.info

@@ -208,7 +208,7 @@ func TestSetConfigKeepsSessionTicketKeys(t *testing.T) {
 // rejected, as in nginx.
 func TestALPN(t *testing.T) {
 	serverTLS, clientTLS := keyPair(t)
-	_, addr := loopbackFront(t, ServerConfig{TLS: serverTLS}, &Site{Status: respondWithName("status"), StatusPath: "/backhand/"})
+	_, addr := loopbackFront(t, ServerConfig{TLS: serverTLS}, &Settings{Status: respondWithName("status"), StatusPath: "/backhand/"})
 	for _, tc := range []struct {
 		offered []string
 		want    string
@@ -253,7 +253,7 @@ func TestAddressThatACertificateIsFor(t *testing.T) {
 		asked <- hello.Conn.LocalAddr().String()
 		return nil, nil
 	}
-	_, addr := loopbackFront(t, ServerConfig{TLS: serverTLS, ProxyFrom: netip.Addr.IsLoopback}, &Site{})
+	_, addr := loopbackFront(t, ServerConfig{TLS: serverTLS, ProxyFrom: netip.Addr.IsLoopback}, &Settings{})
 	for header, want := range map[string]string{"PROXY TCP4 192.0.2.7 198.51.100.1 40000 443\r\n": "198.51.100.1:443", "PROXY UNKNOWN\r\n": addr} {
 		nc, err := net.Dial("tcp", addr)
 		if err != nil {

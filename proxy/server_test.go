@@ -29,9 +29,9 @@ import (
 type testServer struct {
 	t    *testing.T
 	net  *proxytest.Network
-	h    *Handler
+	h    *Proxy
 	s    *Server
-	site Site
+	site Settings
 	log  bytes.Buffer
 	done chan error // receives the result of Serve
 }
@@ -48,7 +48,7 @@ func withTestServer(t *testing.T, cfg ServerConfig, f func(t *testing.T, st *tes
 
 func newTestServer(t *testing.T, cfg ServerConfig) *testServer {
 	st := &testServer{t: t, net: proxytest.NewNetwork(), done: make(chan error, 1)}
-	st.site = Site{StatusPath: "/status/", Status: respondWithName("status"), ClientHead: 10 * time.Second, KeepAlive: time.Minute}
+	st.site = Settings{StatusPath: "/status/", Status: respondWithName("status"), ClientHead: 10 * time.Second, KeepAlive: time.Minute}
 	st.h = New(Config{
 		Self: idOf("front"), Snapshot: func() *node.Snapshot { return node.NewSnapshot(node.Parts{Taken: time.Now()}) },
 		Log: slog.New(slog.NewTextHandler(&st.log, nil)),

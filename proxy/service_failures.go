@@ -27,7 +27,7 @@ type serviceFailure struct {
 }
 
 // recordServiceFailure logs a failed subrequest and starts or extends the farm's finding.
-func (h *Handler) recordServiceFailure(farm string, err error, now time.Time) {
+func (h *Proxy) recordServiceFailure(farm string, err error, now time.Time) {
 	h.logLimited(slog.LevelWarn, "a service that a route depends on failed", "farm", farm, "err", err)
 	s := &h.serviceFailures
 	s.mu.Lock()

@@ -20,7 +20,7 @@ import (
 // server responds with its name, and with the headers that the query asks for.
 type sessionLab struct {
 	*lab
-	front   *Handler
+	front   *Proxy
 	servers map[string]*http.Server
 	addrs   map[string]string
 }
@@ -134,7 +134,7 @@ func TestEveryChainOfAFarmFollowsItsSessions(t *testing.T) {
 				return slices.DeleteFunc(in, func(m *node.Member) bool { return !strings.Contains(name, m.Name) })
 			}}
 		}})
-		s.front.SetSite(&Site{Routes: s.routes(
+		s.front.SetSite(&Settings{Routes: s.routes(
 			route.Route{Path: "/", Farm: "web", Chain: s.chain("byRandom")},
 			route.Route{Path: "/custom", Chain: s.chain("only " + other)},
 			route.Route{Path: "/custom/any", Chain: s.chain("only w1,w2,w3", "byRandom")},
@@ -184,7 +184,7 @@ func TestFarmWithoutPinning(t *testing.T) {
 
 func TestByHashRunsAsWritten(t *testing.T) {
 	inSessionLab(t, func(t *testing.T, s *sessionLab) {
-		s.front.SetSite(&Site{Routes: s.routes(
+		s.front.SetSite(&Settings{Routes: s.routes(
 			route.Route{Path: "/", Farm: "web", Chain: s.chain("byRandom")}, route.Route{Path: "/cached", Chain: s.chain("byHash path")},
 		)})
 		want := s.newBrowser().visit("/cached")
@@ -265,7 +265,7 @@ func TestNoRequestWaitsForADeadHost(t *testing.T) {
 				maps.Copy(w.Header(), r.URL.Query())
 				fmt.Fprint(w, name)
 			}))
-			l.serveAgent(name, fmt.Sprintf("10.0.0.%d:80", i+2), &Site{Origins: []*Origin{newTestOrigin("web", origin)}})
+			l.serveAgent(name, fmt.Sprintf("10.0.0.%d:80", i+2), &Settings{Origins: []*Origin{newTestOrigin("web", origin)}})
 		}
 		front := l.serveAgent("front", frontAddr, l.webSite("byHostname ^a$"))
 		b := &browser{l, map[string]string{}}

@@ -29,9 +29,9 @@ func TestGuardedResponseIsPrivateBehindAProxy(t *testing.T) {
 	const public, private = "public, max-age=60 and CDN", "private, max-age=60"
 	office := []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}
 	everybody := []netip.Prefix{netip.MustParsePrefix("0.0.0.0/0")}
-	site := func(l *lab) *Site {
+	site := func(l *lab) *Settings {
 		chain := l.chain()
-		return &Site{Trusted: everybody, Routes: l.routes(
+		return &Settings{Trusted: everybody, Routes: l.routes(
 			route.Route{Path: "/", Farm: "web", Chain: chain},
 			route.Route{Path: "/office", Rules: route.Rules{Allow: office}},
 			route.Route{Path: "/office/open", Rules: route.Rules{Allow: everybody}},
@@ -59,9 +59,9 @@ func TestGuardedResponseIsPrivateBehindAProxy(t *testing.T) {
 }
 
 func TestGuardedResponseIsUnchangedWithoutAProxy(t *testing.T) {
-	site := func(l *lab) *Site {
+	site := func(l *lab) *Settings {
 		halves := []netip.Prefix{netip.MustParsePrefix("0.0.0.0/1"), netip.MustParsePrefix("128.0.0.0/1")}
-		return &Site{Routes: l.routes(route.Route{Path: "/", Farm: "web", Chain: l.chain(), Rules: route.Rules{Allow: halves}})}
+		return &Settings{Routes: l.routes(route.Route{Path: "/", Farm: "web", Chain: l.chain(), Rules: route.Rules{Allow: halves}})}
 	}
 	forEachTopology(t, site, respondWithCaching, func(t *testing.T, l *lab) {
 		if got := describeCaching(l.send(rawRequest("GET", "/", "Want: public")).Header); got != "public and CDN" {
@@ -81,7 +81,7 @@ func TestVersionedURLIsNotCachedWhileVersionsDiffer(t *testing.T) {
 			}
 			l.addNode("front", frontAddr)
 			lifetime := []route.Field{{Name: "Cache-Control", Value: "public, max-age=600, immutable"}}
-			l.serveAgent("front", frontAddr, &Site{Routes: l.routes(
+			l.serveAgent("front", frontAddr, &Settings{Routes: l.routes(
 				route.Route{Farm: "web", Chain: l.chain()},
 				route.Route{Path: "/rule", Rules: route.Rules{ResponseFields: lifetime, Retry404: new(true)}},
 				route.Route{Path: "/off", Rules: route.Rules{Retry404: new(false)}},

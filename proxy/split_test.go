@@ -20,7 +20,7 @@ import (
 // c each have one member, named after its farm.
 type splitLab struct {
 	*lab
-	front    *Handler
+	front    *Proxy
 	servers  map[string]*http.Server
 	override atomic.Pointer[SplitOverride]
 }
@@ -40,7 +40,7 @@ func inSplitLab(t *testing.T, r route.Route, chain []string, test func(*testing.
 		}
 		l.reg = candidacy.Builtin()
 		r.Chain = l.chain(chain...)
-		s.front = l.serveAgent("front", frontAddr, &Site{
+		s.front = l.serveAgent("front", frontAddr, &Settings{
 			Routes:  l.routes(r, route.Route{Path: "/own", Chain: l.chain("byRandom")}),
 			Trusted: []netip.Prefix{netip.MustParsePrefix(clientAddr + "/32")}, Cookie: NewCookie("R", []byte("key")),
 			SplitOverride: func(string) *SplitOverride { return s.override.Load() },
@@ -230,7 +230,7 @@ func TestAccessAnalysisCoversEveryFarmOfSplit(t *testing.T) {
 				"split on another host": {{Host: []string{"x.test"}, Farm: farm, Rules: closed}, {Split: shares}},
 			} {
 				routes[0].Chain, routes[1].Chain = chain, chain
-				site := &Site{Routes: l.routes(routes...), Listeners: []Listener{{Port: 80}}}
+				site := &Settings{Routes: l.routes(routes...), Listeners: []Listener{{Port: 80}}}
 				if site.AccessDigests()[farm] == 0 || len(site.AccessDigests()) != 2 {
 					t.Errorf("%s, farm %s: digests %v", name, farm, site.AccessDigests())
 				}
@@ -252,7 +252,7 @@ func TestAccessAnalysisCoversEveryFarmOfSplit(t *testing.T) {
 func TestAmbiguousPathNeedsSameFarmsAsSplit(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		chain := l.chain()
-		l.serveAgent("front", frontAddr, &Site{Routes: l.routes(
+		l.serveAgent("front", frontAddr, &Settings{Routes: l.routes(
 			route.Route{Split: route.Split{"a": 50, "b": 50}, Chain: chain}, route.Route{Path: "/app", Farm: "a", Chain: chain})})
 		if got := l.get("/app%2Fx"); got.StatusCode != http.StatusBadRequest {
 			t.Errorf("status %d, want 400", got.StatusCode)
@@ -286,7 +286,7 @@ func TestSplitKeepsReceivedRequestInItsFarm(t *testing.T) {
 					l.serve("10.0.0.3:80", respondWithName("spare"))
 					f.publish()
 					route := route.Route{Split: route.Split{"web": 99, "spare": 1}, Chain: l.chain("shuffle")}
-					f.front.SetSite(&Site{Routes: l.routes(route)})
+					f.front.SetSite(&Settings{Routes: l.routes(route)})
 					if crashes {
 						l.publishPort(heldOrigin)
 					}

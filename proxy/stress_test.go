@@ -257,7 +257,7 @@ func TestStress(t *testing.T) {
 			stressMember(c, rand.New(rand.NewPCG(seed, conns.Add(1))))
 		}).Addr())
 	}
-	h, addr := loopbackFront(t, ServerConfig{}, &Site{Physicals: map[string]Reach{"web": {Conns: 8}}, MaxBody: 250_000}, members...)
+	h, addr := loopbackFront(t, ServerConfig{}, &Settings{Physicals: map[string]ConnSettings{"web": {Conns: 8}}, MaxBody: 250_000}, members...)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 	defer cancel()
 	tr := &http.Transport{Protocols: onlyH2C, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -288,7 +288,7 @@ func TestStress(t *testing.T) {
 }
 
 // checkNoLeaks checks that no request, retry or connection is still counted.
-func checkNoLeaks(t *testing.T, h *Handler) {
+func checkNoLeaks(t *testing.T, h *Proxy) {
 	if n := h.retriesInFlight.Load(); n != 0 {
 		t.Errorf("got %d retries in flight, want 0", n)
 	}

@@ -51,7 +51,7 @@ func TestARequestThatTakesTooLongRunsOnce(t *testing.T) {
 					}))
 				}
 				for _, n := range l.nodes[1:] {
-					l.serveAgent(n.Name, n.Addr.String(), &Site{
+					l.serveAgent(n.Name, n.Addr.String(), &Settings{
 						Origins: []*Origin{newTestOrigin("web", strings.Replace(n.Addr.String(), ":80", ":8080", 1))}, ResponseHead: row.nodes,
 					})
 				}
@@ -98,7 +98,7 @@ func TestNoMemberIsBlamedAfterLocalStall(t *testing.T) {
 	now := time.Now()
 	n := &node.Node{Interval: time.Second, Heard: now.Add(-10 * time.Second)}
 	x := &exchange{}
-	x.h = &Handler{cfg: Config{Now: time.Now, Node: func(node.ID) *node.Node { return n }}}
+	x.h = &Proxy{cfg: Config{Now: time.Now, Node: func(node.ID) *node.Node { return n }}}
 	x.timeouts.unwatch = func() {}
 	x.at = attempt{attemptState: attemptState{x: x, conn: c, member: &node.Member{Node: n}, toAgent: true, awaitingHeaders: true}}
 	x.timeouts.nextCheck = now.Add(-5 * time.Second)
@@ -156,7 +156,7 @@ func inStreamLab(t *testing.T, member http.HandlerFunc, f func(t *testing.T, l *
 						} else {
 							l.serve(physical, full)
 						}
-						times := func(s *Site) *Site {
+						times := func(s *Settings) *Settings {
 							s.ClientIdle, s.ResponseHead, s.ResponseIdle = 10*time.Second, 30*time.Second, 5*time.Minute
 							return s
 						}
@@ -169,7 +169,7 @@ func inStreamLab(t *testing.T, member http.HandlerFunc, f func(t *testing.T, l *
 							l.serveAgent("front", frontAddr, times(l.webSite("order www1")))
 							o := newTestOrigin("web", physical)
 							o.URL.Scheme = scheme
-							l.serveAgent("www1", agentAddr, times(&Site{Origins: []*Origin{o}}))
+							l.serveAgent("www1", agentAddr, times(&Settings{Origins: []*Origin{o}}))
 						}
 						tr := &http.Transport{
 							Protocols: protocols, DisableCompression: true,

@@ -33,7 +33,7 @@ type spanLog struct {
 	spans []Span
 }
 
-func (s *spanLog) enable(site *Site, ratio float64) *Site {
+func (s *spanLog) enable(site *Settings, ratio float64) *Settings {
 	site.Tracing = &Tracing{Ratio: ratio, Export: func(spans []Span) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -108,7 +108,7 @@ func TestTracingThroughAgents(t *testing.T) {
 							l.addPhysical("web", "www1", "http://"+tracedOrigin)
 						} else {
 							l.addNode("www1", "10.0.0.2:80", "web")
-							site := &Site{Origins: []*Origin{newTestOrigin("web", tracedOrigin)}}
+							site := &Settings{Origins: []*Origin{newTestOrigin("web", tracedOrigin)}}
 							if memberRatio != off {
 								member.enable(site, memberRatio)
 							}
@@ -197,7 +197,7 @@ func checkSpanChain(t *testing.T, spans []Span, hasCaller bool, application trac
 }
 
 // tracedFront starts a front that samples all requests.
-func (l *lab) tracedFront(site *Site) *spanLog {
+func (l *lab) tracedFront(site *Settings) *spanLog {
 	log := new(spanLog)
 	l.addNode("front", frontAddr)
 	l.serveAgent("front", frontAddr, log.enable(site, 1))
@@ -215,7 +215,7 @@ func TestTracingRetries(t *testing.T) {
 		l.addPhysical("web", "dead", "http://"+deadAddr)
 		l.addPhysical("web", "busy", "http://10.0.1.1:80")
 		l.serve("10.0.1.1:80", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(503) }))
-		log := l.tracedFront(&Site{Routes: l.routes(route.Route{
+		log := l.tracedFront(&Settings{Routes: l.routes(route.Route{
 			Path: "/shop", Farm: "web", Chain: l.chain("order dead busy ok"), RetryOn: []int{503},
 		})})
 		res := l.get("/shop/7;jsessionid=secret?token=secret", "Authorization: Bearer secret", "Cookie: a=secret")
@@ -268,7 +268,7 @@ func TestTracingForwardAuth(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addEchoMember()
 		auth := l.addAuthService()
-		log := l.tracedFront(&Site{Routes: l.routes(route.Route{
+		log := l.tracedFront(&Settings{Routes: l.routes(route.Route{
 			Farm: "web", Chain: l.chain(), Rules: route.Rules{ForwardAuth: l.forwardAuth()},
 		})})
 		l.get("/", "Cookie: session=ann", "Traceparent: "+callerPrefix+"01")
@@ -333,7 +333,7 @@ func TestTracingConnectionQueue(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		var log spanLog
 		site := log.enable(l.webSite(), 1)
-		site.Physicals = map[string]Reach{"web": {Conns: 1}}
+		site.Physicals = map[string]ConnSettings{"web": {Conns: 1}}
 		l.startPacedFarm(1, false, site)
 		l.sendAtRate(2, 100*time.Millisecond, "/takes/300ms")
 		spans := log.takeExactly(t, 4)
@@ -353,7 +353,7 @@ func TestTracingOverloadQueue(t *testing.T) {
 			time.Sleep(100 * time.Millisecond)
 			<-workers
 		}))
-		log := l.tracedFront(&Site{Origins: []*Origin{own}})
+		log := l.tracedFront(&Settings{Origins: []*Origin{own}})
 		l.sendAtRate(150, 101*time.Millisecond, "/")
 		isQueued := func(s Span) bool { return s.IsAttempt && spanAttribute(s, "backhand.queue.overload_ms") != "0" }
 		if slices.ContainsFunc(log.take(), isQueued) {
@@ -369,7 +369,7 @@ func TestTracingOverloadQueue(t *testing.T) {
 func TestTracingHold(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "ok", "http://"+tracedOrigin)
-		log := l.tracedFront(&Site{Routes: l.routes(route.Route{Farm: "web", Chain: l.chain(), Rules: route.Rules{Hold: 5 * time.Minute}})})
+		log := l.tracedFront(&Settings{Routes: l.routes(route.Route{Farm: "web", Chain: l.chain(), Rules: route.Rules{Hold: 5 * time.Minute}})})
 		time.AfterFunc(4*time.Minute, func() { l.serve(tracedOrigin, http.HandlerFunc(echo)) })
 		res := l.get("/")
 		spans := log.takeExactly(t, 1+maxAttemptSpans)
@@ -388,7 +388,7 @@ func TestTracingSkipsOwnRequests(t *testing.T) {
 		site := l.webSite()
 		site.StatusPath, site.Status = "/backhand/", respondWithName("status")
 		front := l.tracedFront(site)
-		l.serveAgent("www1", "10.0.0.2:80", member.enable(&Site{Origins: []*Origin{newTestOrigin("web", tracedOrigin)}}, 1))
+		l.serveAgent("www1", "10.0.0.2:80", member.enable(&Settings{Origins: []*Origin{newTestOrigin("web", tracedOrigin)}}, 1))
 		l.get("/backhand/ready", "Traceparent: "+callerPrefix+"01")
 		l.get("/", "User-Agent: "+checkUserAgent)
 		if err := l.handler["front"].Probe(t.Context(), l.snapshot("front").Farm("web").Candidates[0]); err != nil {
@@ -403,10 +403,10 @@ func TestRouteRemovesTraceparentBehindHop(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addNode("www1", "10.0.0.2:80", "web")
 		l.serve(tracedOrigin, http.HandlerFunc(echo))
-		l.tracedFront(&Site{Routes: l.routes(route.Route{
+		l.tracedFront(&Settings{Routes: l.routes(route.Route{
 			Farm: "web", Chain: l.chain(), Rules: route.Rules{RequestFields: []route.Field{{Name: "traceparent"}}},
 		})})
-		l.serveAgent("www1", "10.0.0.2:80", new(spanLog).enable(&Site{Origins: []*Origin{newTestOrigin("web", tracedOrigin)}}, 1))
+		l.serveAgent("www1", "10.0.0.2:80", new(spanLog).enable(&Settings{Origins: []*Origin{newTestOrigin("web", tracedOrigin)}}, 1))
 		if res := l.get("/"); res.StatusCode != 200 || receivedHeader(res, "Traceparent") != "" {
 			t.Errorf("got %d %q", res.StatusCode, res.body)
 		}
@@ -430,7 +430,7 @@ func TestUnsampledRequestAllocatesNothing(t *testing.T) {
 	snap := node.NewSnapshot(node.Parts{Taken: time.Now(), Live: node.NewLiveSet(), Physicals: []node.Physical{
 		{Farm: "web", Name: "p", URL: mustURL("http://" + member.Addr().String())},
 	}})
-	h := New(Config{Snapshot: func() *node.Snapshot { return snap }}, new(spanLog).enable(&Site{Routes: routes}, 0))
+	h := New(Config{Snapshot: func() *node.Snapshot { return snap }}, new(spanLog).enable(&Settings{Routes: routes}, 0))
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -483,7 +483,7 @@ func TestHTTPRouteIsPath(t *testing.T) {
 			if tt.route.Redirect == "" {
 				tt.route.Farm, tt.route.Chain = "web", l.chain()
 			}
-			log := l.tracedFront(&Site{Routes: l.routes(tt.route)})
+			log := l.tracedFront(&Settings{Routes: l.routes(tt.route)})
 			l.get("/shop/a.php")
 			checkSpan(t, log.take()[0], "http.route="+tt.want, "backhand.route="+tt.route.Label())
 		})
@@ -498,8 +498,8 @@ func TestSpansHideSecrets(t *testing.T) {
 		l.addNode("front", frontAddr)
 		l.addNode("www1", "10.0.0.2:80", "web")
 		l.serve(tracedOrigin, http.HandlerFunc(echo))
-		l.serveAgent("www1", "10.0.0.2:80", log.enable(&Site{Origins: []*Origin{newTestOrigin("web", tracedOrigin)}}, 1))
-		site := log.enable(&Site{Routes: l.routes(
+		l.serveAgent("www1", "10.0.0.2:80", log.enable(&Settings{Origins: []*Origin{newTestOrigin("web", tracedOrigin)}}, 1))
+		site := log.enable(&Settings{Routes: l.routes(
 			route.Route{Path: "/" + secret, Farm: "web", Chain: l.chain()},
 			route.Route{Path: "/hook", To: "/" + secret, Farm: "web", Chain: l.chain()},
 			route.Route{Farm: "web", Chain: l.chain()},

@@ -65,7 +65,7 @@ func (x *exchange) switchProtocols() {
 // If the member switches before it has read the whole request, it first gets the rest, while it may
 // already send. The client starts the new protocol only after its request (RFC 9110, section 7.8).
 type tunnel struct {
-	h           *Handler
+	h           *Proxy
 	idleTimeout time.Duration
 	upload      *bodyPump    // still sending the request body; may be nil
 	toClient    atomic.Int64 // bytes

@@ -58,7 +58,7 @@ func TestUpgrade(t *testing.T) {
 		l.addNode("www1", "10.0.0.2:80", "web")
 		front := l.serveAgent("front", frontAddr, l.webSite("order dead www1"))
 		own := newTestOrigin("web", "127.0.0.1:8080")
-		l.serveAgent("www1", "10.0.0.2:80", &Site{Origins: []*Origin{own}})
+		l.serveAgent("www1", "10.0.0.2:80", &Settings{Origins: []*Origin{own}})
 		l.serveConns("127.0.0.1:8080", upperCaseTunnel("WebSocket"))
 		c := l.conn(clientAddr, frontAddr)
 		// The client sends data before it receives the 101.
@@ -189,7 +189,7 @@ func inUpgradeLab(t *testing.T, member func(int, net.Conn, *bufio.Reader), f fun
 		t.Run(fmt.Sprint(agents, " agents"), func(t *testing.T) {
 			inLab(t, func(t *testing.T, l *lab) {
 				l.serveConns(localOriginAddr, member)
-				site := &Site{Origins: []*Origin{newTestOrigin("web", localOriginAddr)}, Protocols: protocols}
+				site := &Settings{Origins: []*Origin{newTestOrigin("web", localOriginAddr)}, Protocols: protocols}
 				if agents == 2 {
 					l.addNode("front", frontAddr)
 					l.addNode("www1", "10.0.0.2:80", "web").Interval = time.Hour

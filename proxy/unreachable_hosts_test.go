@@ -67,7 +67,7 @@ func newNamespaceLab(t *testing.T, members ...http.HandlerFunc) *namespaceLab {
 		inside := r.lab.Host(1).Do(func() error { c, err = pool.DialTCP(ctx, from, addr); return nil })
 		return c, errors.Join(inside, err)
 	}
-	h := New(Config{Snapshot: func() *node.Snapshot { return snap }, Dial: dial}, &Site{Routes: table})
+	h := New(Config{Snapshot: func() *node.Snapshot { return snap }, Dial: dial}, &Settings{Routes: table})
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -24,7 +24,7 @@ type workerSite struct {
 	fronts    int  // agents that have the server as a static member; 0 means 1
 	twoAgents bool // the server is the origin of a second agent instead
 	twoFarms  bool // it is a member of two farms
-	reach     Reach
+	reach     ConnSettings
 	noProbes  bool // connections cannot be half-closed, so the pools cannot probe for a worker limit
 }
 
@@ -42,9 +42,9 @@ func (w workerSite) start(l *lab, s *workerServer) (send func(i int, d time.Dura
 		}
 		l.addPhysical("web", "a", url)
 		l.addPhysical("api", "a", url)
-		site := &Site{
+		site := &Settings{
 			Routes:    l.routes(route.Route{Path: "/", Farm: "web", Chain: l.chain()}, route.Route{Path: "/api/", Farm: "api", Chain: l.chain()}),
-			Physicals: map[string]Reach{"web": w.reach, "api": w.reach},
+			Physicals: map[string]ConnSettings{"web": w.reach, "api": w.reach},
 		}
 		l.serveAgent("front", frontAddr, site)
 		for i := 1; i < w.fronts; i++ {
@@ -148,7 +148,7 @@ func TestWorkerLimitKeepsLatencyLow(t *testing.T) {
 		"two agents":       {twoAgents: true},
 		"two farms":        {twoFarms: true},
 		"two fronts":       {fronts: 2},
-		"connection limit": {reach: Reach{Conns: 6, Queue: time.Minute}},
+		"connection limit": {reach: ConnSettings{Conns: 6, Queue: time.Minute}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got := load.run(t, site, &workerServer{workers: 4, apache: site.fronts > 1})
@@ -378,7 +378,7 @@ func TestNoWorkerLimitCausesNoReconnects(t *testing.T) {
 func TestNegativeIdleTurnsKeepAliveOff(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		s := &workerServer{}
-		send := workerSite{reach: Reach{Idle: -1}}.start(l, s)
+		send := workerSite{reach: ConnSettings{Idle: -1}}.start(l, s)
 		for i := range 3 {
 			send(i, time.Millisecond)
 		}
@@ -397,8 +397,8 @@ func TestKeepAliveOffWithOtherProtocols(t *testing.T) {
 			go func() { _ = srv.Serve(ln) }()
 			t.Cleanup(func() { _ = srv.Close() })
 			own := newTestOrigin("web", localOriginAddr)
-			own.URL.Scheme, own.Reach.Idle = "h2c", -1
-			l.serveAgent("front", frontAddr, &Site{Origins: []*Origin{own}})
+			own.URL.Scheme, own.Conns.Idle = "h2c", -1
+			l.serveAgent("front", frontAddr, &Settings{Origins: []*Origin{own}})
 			if a, b := l.get("/").body, l.get("/").body; a+b != "okok" || l.net.DialCount(localOriginAddr) != 2 {
 				t.Errorf("got %q and %q over %d connections, want 2", a, b, l.net.DialCount(localOriginAddr))
 			}
@@ -415,7 +415,7 @@ func TestKeepAliveOffWithOtherProtocols(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inLab(t, func(t *testing.T, l *lab) {
 				l.serve(localOriginAddr, http.HandlerFunc(echo))
-				l.startFrontAndMember(l.webSite(), Reach{Idle: -1})
+				l.startFrontAndMember(l.webSite(), ConnSettings{Idle: -1})
 				if got := echoedHeader(l.get("/", tc.headers...).body, "Connection"); !slices.Equal(got, tc.want) {
 					t.Errorf("Connection is %q, want %q", got, tc.want)
 				}

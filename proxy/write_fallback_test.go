@@ -23,10 +23,10 @@ func builtinChain(t *testing.T, steps ...string) *candidacy.Chain {
 // startReplica starts a front that serves the farm web itself, beside a primary.
 func startReplica(l *lab, route route.Route) (self, primary *node.Node) {
 	self, primary = l.addNode("front", frontAddr, "web"), l.addNode("primary", "10.0.0.2:8000", "web")
-	primary.Direct, primary.Labels = true, []node.Label{{Key: "primary"}}
+	primary.AnnounceOnly, primary.Labels = true, []node.Label{{Key: "primary"}}
 	l.serve("10.0.0.1:8000", respondWithName("replica"))
 	route.Farm = "web"
-	l.serveAgent("front", frontAddr, &Site{Routes: l.routes(route), Origins: []*Origin{newTestOrigin("web", "10.0.0.1:8000")}})
+	l.serveAgent("front", frontAddr, &Settings{Routes: l.routes(route), Origins: []*Origin{newTestOrigin("web", "10.0.0.1:8000")}})
 	return self, primary
 }
 

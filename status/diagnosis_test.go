@@ -16,7 +16,7 @@ func TestAdviceForOneHost(t *testing.T) {
 	for want, m := range map[string]*memberStatus{
 		"run backhand forget www2":        memberIn("www2", faultSilent, &node.Node{DiskFull: true}),
 		"the firewalls":                   memberIn("www2", faultUnreachable, &node.Node{}),
-		"the application's log on www2":   memberIn("www2", faultUnreachable, &node.Node{Direct: true}),
+		"the application's log on www2":   memberIn("www2", faultUnreachable, &node.Node{AnnounceOnly: true}),
 		"disk of www2 is full: free disk": memberIn("www2", 0, &node.Node{DiskFull: true}),
 	} {
 		if d := diagnoseHosts([]*memberStatus{m}); !strings.Contains(d.explanation+": "+d.remedy, want) {

@@ -8,7 +8,7 @@ const (
 	MinGroupEventMembers = minGroupEventMembers
 	MaxFindings          = maxFindings
 	MaxFarms             = maxFarms
-	RateWindow = rateWindow
+	RateWindow           = rateWindow
 	MinRequestsForP50    = minRequestsForP50
 )
 

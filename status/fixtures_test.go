@@ -134,7 +134,7 @@ func SampleCluster() *node.Snapshot {
 	nodes[4].Services[0].Ready, nodes[4].Services[0].Why = false, "connection refused"
 	nodes[5].State = node.Leaving
 	nodes[6].State, nodes[6].Heard = node.Leaving, Now.Add(-9*time.Second)
-	nodes[7].Direct, nodes[7].TLS, nodes[7].Zone = true, true, "north"
+	nodes[7].AnnounceOnly, nodes[7].TLS, nodes[7].Zone = true, true, "north"
 	nodes[7].Labels = []node.Label{{Key: "gpu"}, {Key: "rack", Value: "r7"}}
 	nodes[1].Stats.Load1, nodes[1].Stats.CPUIdle = 3.7, 0.08
 	s := Snapshot(node.NewLiveSet(), nodes,

@@ -49,10 +49,10 @@ func TestOtherWorkIsRecognized(t *testing.T) {
 		}, false},
 		{"WebSockets", 4, 1, func(_ *SimCluster, n *node.Node) { n.Services[0].Streams = 900 }, false},
 		{"an announcing agent that only other fronts use", 4, 1, func(s *SimCluster, n *node.Node) {
-			n.Direct, n.Services[0].InFlight, s.Node("lb").Traffic = true, 0, nil
+			n.AnnounceOnly, n.Services[0].InFlight, s.Node("lb").Traffic = true, 0, nil
 			s.SetTraffic(s.AddNode("lb2").Name, "web", 60, 0, 200*time.Millisecond)
 		}, false},
-		{"an announcing agent with a batch job", 4, 1, func(_ *SimCluster, n *node.Node) { n.Direct, n.Services[0].Busy = true, 1 }, true},
+		{"an announcing agent with a batch job", 4, 1, func(_ *SimCluster, n *node.Node) { n.AnnounceOnly, n.Services[0].Busy = true, 1 }, true},
 		{"a silent host", 6, 1, func(s *SimCluster, n *node.Node) { s.Silent[n.Name] = true }, false},
 	} {
 		s := NewSimCluster(3).SetHost("www2", c.load, c.cpu)

@@ -15,7 +15,7 @@ func TestMemberPercentiles(t *testing.T) {
 	near := func(got, want float64) bool { return got > 0.8*want && got < 1.25*want }
 	for _, name := range []string{"www1", "www2", "app1"} { // a member with an agent, an announced member, a static server
 		s := status.NewSimCluster(2)
-		s.Node("www2").Direct, s.Physicals = true, []node.Physical{status.Physical("web", "app1", "http://10.0.0.1/")}
+		s.Node("www2").AnnounceOnly, s.Physicals = true, []node.Physical{status.Physical("web", "app1", "http://10.0.0.1/")}
 		s.Advance(1).RecordWaits(name, status.MinRequestsForP50-1, 20*time.Millisecond)
 		if r := s.RowOf(name); r.P50 != 0 || r.P99 != 0 {
 			t.Errorf("%s: p50 %v and p99 %v of %d requests", name, r.P50, r.P99, r.Timed)
@@ -46,7 +46,7 @@ func TestInFlightWithoutAgentInThePath(t *testing.T) {
 	s := status.NewSimCluster(2)
 	s.Physicals = []node.Physical{status.Physical("web", "app1", "http://10.0.0.1/")}
 	for _, n := range s.Nodes[1:] {
-		n.Direct, n.Services[0].InFlight = true, 0
+		n.AnnounceOnly, n.Services[0].InFlight = true, 0
 	}
 	s.Advance(1)
 	s.LiveOf("www1").Start()

@@ -17,7 +17,7 @@ import (
 func GatherAllMetrics(t *testing.T) map[string]*dto.MetricFamily {
 	t.Helper()
 	s, info := FarmsCluster()
-	info.Mirrors = []Mirror{{To: "http://10.58.9.2:4446/athena", Told: Now}}
+	info.Mirrors = []Mirror{{To: "http://10.58.9.2:4446/athena", Updated: Now}}
 	info.Listeners = []Listener{{Name: ":80", Refused: []Count{{"total", 1}}, HTTP2: []Count{{"resets", 1}}}}
 	info.DNSAddresses = []DNSAddress{{Name: "example.com", Address: "192.0.2.1", Host: "www1"}}
 	info.Copies = &Copies{}

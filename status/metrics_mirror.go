@@ -11,7 +11,7 @@ import (
 // Mirror is the status of a mirror target: another agent that receives this agent's Athena updates.
 type Mirror struct {
 	To          string    // URL
-	Told        time.Time // time of the last accepted update; zero if none
+	Updated     time.Time // time of the last accepted update; zero if none
 	Failures    uint64    // failed attempts since the target was configured
 	Differences int       // differences between its configuration and ours
 	Failing     bool      // the last attempt failed
@@ -46,9 +46,9 @@ func (s *mirrorMetrics) descs() []*prometheus.Desc {
 func (s *mirrorMetrics) collect(e *metricEmitter, all []Mirror, now time.Time) {
 	for _, m := range all {
 		to := human.Printable(m.To)
-		e.gauge(s.up, BoolToFloat(!m.Failing && !m.Told.IsZero()), to)
-		if !m.Told.IsZero() {
-			e.gauge(s.updateAge, max(0, now.Sub(m.Told)).Seconds(), to)
+		e.gauge(s.up, BoolToFloat(!m.Failing && !m.Updated.IsZero()), to)
+		if !m.Updated.IsZero() {
+			e.gauge(s.updateAge, max(0, now.Sub(m.Updated)).Seconds(), to)
 		}
 		e.counter(s.failures, m.Failures, to)
 		e.gauge(s.differences, float64(m.Differences), to)

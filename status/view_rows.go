@@ -172,7 +172,7 @@ func (r *Row) fillNode(n *node.Node, age time.Duration) {
 	r.ID = n.ID.String()
 	r.Zone = human.Printable(n.Zone)
 	r.Address = formatNodeAddress(n.Addr, n.TLS)
-	r.Direct = n.Direct
+	r.Direct = n.AnnounceOnly
 	r.Untrusted = n.Untrusted
 	r.Labels = newLabels(n.Labels)
 	r.Version = human.Printable(n.Release)

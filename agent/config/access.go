@@ -13,7 +13,7 @@ import (
 type Access struct {
 	// Warnings are the lines of [Config.Warnings] about access rules that do not apply as written.
 	Warnings []AccessWarning
-	// Digests is the result of [proxy.Site.AccessDigests], or nil if compare_access is false.
+	// Digests is the result of [proxy.Settings.AccessDigests], or nil if compare_access is false.
 	Digests map[string]uint16
 }
 

@@ -26,8 +26,8 @@ type Identity struct {
 	ClientCert *Certificate
 }
 
-// Reach configures the connections to a farm's members. The defaults come from [proxy.Reach].
-type Reach struct {
+// ConnSettings configures the connections to a farm's members. The defaults come from [proxy.ConnSettings].
+type ConnSettings struct {
 	Identity  Identity
 	SendProxy int // PROXY protocol version to send, 1 or 2. Default: 0, none
 	// Connections limits the concurrent connections to one member. Default 0: no limit.
@@ -41,8 +41,8 @@ type Reach struct {
 const maxMemberConnections = 1000000
 
 // readConnectionSettings reads the keys shared by [[serve]] and [[farm]]. urls are the servers.
-func (p *parser) readConnectionSettings(s *section, urls ...*url.URL) Reach {
-	r := Reach{
+func (p *parser) readConnectionSettings(s *section, urls ...*url.URL) ConnSettings {
+	r := ConnSettings{
 		Identity:    p.readTLSIdentity(s),
 		Connections: s.Integer("connections", 0, 1, maxMemberConnections),
 		Queue:       s.Duration("queue", proxy.DefaultQueue, time.Millisecond, 10*time.Minute),
@@ -66,7 +66,7 @@ func (p *parser) readConnectionSettings(s *section, urls ...*url.URL) Reach {
 }
 
 // readIdleTimeout reads idle. It returns a negative value for "0s", because zero means the default
-// in a [proxy.Reach].
+// in a [proxy.ConnSettings].
 func readIdleTimeout(s *section) time.Duration {
 	idle := s.Duration("idle", proxy.DefaultIdle, 0, time.Hour)
 	switch {

@@ -15,7 +15,7 @@ func TestIdleZeroTurnsKeepAliveOff(t *testing.T) {
 	for line, want := range map[string]time.Duration{
 		"": 4 * time.Second, "idle = '0s'": -1, "idle = '100ms'": 100 * time.Millisecond,
 	} {
-		if got := mustParse(t, serve+line, env).Serve[0].Reach.Idle; got != want {
+		if got := mustParse(t, serve+line, env).Serve[0].Conns.Idle; got != want {
 			t.Errorf("%q: Idle is %v, want %v", line, got, want)
 		}
 	}

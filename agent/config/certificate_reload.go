@@ -31,10 +31,10 @@ func (c *Config) CertificateFiles() (files []string) {
 func (c *Config) identities() []*Identity {
 	all := []*Identity{&c.Node.Identity}
 	for i := range c.Serve {
-		all = append(all, &c.Serve[i].Reach.Identity)
+		all = append(all, &c.Serve[i].Conns.Identity)
 	}
 	for i := range c.Farm {
-		all = append(all, &c.Farm[i].Reach.Identity)
+		all = append(all, &c.Farm[i].Conns.Identity)
 	}
 	for i := range c.Mirror {
 		all = append(all, &c.Mirror[i].Identity)

@@ -155,7 +155,7 @@ farm = "web"
 	if c.Status.Path != "/backhand/" || len(c.Status.Allow) != 2 || !c.Status.Allow[0].Contains(netip.MustParseAddr("127.0.0.1")) {
 		t.Errorf("unexpected status settings: %+v", c.Status)
 	}
-	proxy := Proxy{Drain: 30 * time.Second, Site: proxy.Site{
+	proxy := Proxy{Drain: 30 * time.Second, Settings: proxy.Settings{
 		Tries: 3, Protocols: []string{"websocket"}, Connect: time.Second, ResponseHead: time.Minute, ResponseIdle: 10 * time.Minute,
 		TunnelIdle: time.Hour, ClientHead: 10 * time.Second, ClientIdle: time.Minute, KeepAlive: 75 * time.Second,
 		ReloadPage: true,

@@ -15,8 +15,8 @@ import (
 // Farm configures a backend pool and lists its servers that run no agent.
 type Farm struct {
 	Name   string
-	Member []Physical // empty if all members are nodes
-	Reach  Reach      // connection settings for each member
+	Member []Physical   // empty if all members are nodes
+	Conns  ConnSettings // connection settings for each member
 	// Chain picks members for the [Athena] API. Default: see candidacy.DefaultChain.
 	Chain *candidacy.Chain
 	// ExpectUpdate takes a member out of service while it has pushed no statistics for this long,
@@ -86,7 +86,7 @@ func (p *parser) readFarm(s *section) {
 		urls[i] = m.URL
 	}
 	f.Check.Port = readCheckPort(s, urls...)
-	f.Reach = p.readConnectionSettings(s, urls...)
+	f.Conns = p.readConnectionSettings(s, urls...)
 	p.readForwardStatus(s, &f)
 	p.cfg.Farm = append(p.cfg.Farm, f)
 	p.memberTables = append(p.memberTables, members)

@@ -72,7 +72,7 @@ func TestCheckAndAgentAcceptTheSamePasswordFileSize(t *testing.T) {
 		}
 		_, err := parseOnHost(t, fmt.Sprintf("[status]\nusers = %q", file))
 		snapshot := node.NewSnapshot(node.Parts{Live: node.NewLiveSet()})
-		findings := proxy.New(proxy.Config{Snapshot: func() *node.Snapshot { return snapshot }}, &proxy.Site{StatusUsers: file}).Findings()
+		findings := proxy.New(proxy.Config{Snapshot: func() *node.Snapshot { return snapshot }}, &proxy.Settings{StatusUsers: file}).Findings()
 		if (err == nil) != want || (len(findings) == 0) != want {
 			t.Errorf("%d bytes: check reports %v, and the agent %v", size, err, findings)
 		}

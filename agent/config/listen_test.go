@@ -229,7 +229,7 @@ max_line = 1000
 upgrade = ['WebSocket', 'mqtt/5']
 reload_page = false
 `, hostEnv())
-	want := Proxy{Drain: 30 * time.Second, Site: proxy.Site{
+	want := Proxy{Drain: 30 * time.Second, Settings: proxy.Settings{
 		Tries: 3, Protocols: []string{"websocket", "mqtt/5"}, Connect: time.Second, ResponseHead: time.Minute, ResponseIdle: time.Second,
 		Total: 2 * time.Minute, TunnelIdle: 24 * time.Hour, ClientHead: time.Second, ClientIdle: 2 * time.Second,
 		KeepAlive: 75 * time.Second, MaxBody: 10 << 20,
@@ -276,14 +276,14 @@ retry_on = [503, 500]
 		t.Errorf("unexpected TLS identity for the agents: %+v", n)
 	}
 	s := c.Serve[0]
-	want := Reach{Identity: Identity{ServerName: "10.58.4.1"}, SendProxy: 2, Connections: 7, Queue: 2 * time.Second, Idle: time.Minute}
-	if s.Reach != want || s.Origin.String() != "https://127.0.0.1:443" {
-		t.Errorf("the origin is %v with %+v, want %+v", s.Origin, s.Reach, want)
+	want := ConnSettings{Identity: Identity{ServerName: "10.58.4.1"}, SendProxy: 2, Connections: 7, Queue: 2 * time.Second, Idle: time.Minute}
+	if s.Conns != want || s.Origin.String() != "https://127.0.0.1:443" {
+		t.Errorf("the origin is %v with %+v, want %+v", s.Origin, s.Conns, want)
 	}
 	f := c.Farm[0]
-	if f.Reach.SendProxy != 1 || f.Reach.Identity.Roots == nil || f.Reach.Connections != 0 || f.Reach.Queue != time.Second ||
-		f.Reach.Idle != 4*time.Second {
-		t.Errorf("unexpected connection settings for the farm: %+v", f.Reach)
+	if f.Conns.SendProxy != 1 || f.Conns.Identity.Roots == nil || f.Conns.Connections != 0 || f.Conns.Queue != time.Second ||
+		f.Conns.Idle != 4*time.Second {
+		t.Errorf("unexpected connection settings for the farm: %+v", f.Conns)
 	}
 	if a, b := f.Member[0].URL.String(), f.Member[1].URL.String(); a != "h2c://10.58.4.9:80" || b != "https://10.58.4.9:443" {
 		t.Errorf("members are %s and %s", a, b)

@@ -18,7 +18,7 @@ const maxLockoutProxies = 64
 // FindLockout returns a route that admits a trusted proxy but none of its visitors, although they
 // get in with old. setting is "allow" or "when". Both are empty if there is no such route.
 func (c *Config) FindLockout(old *Config) (route, setting string) {
-	var before, after, untrusting *proxy.Handler
+	var before, after, untrusting *proxy.Proxy
 	for _, r := range c.Route {
 		for _, peer := range c.listSuspectProxies(r) {
 			if before == nil {
@@ -27,12 +27,12 @@ func (c *Config) FindLockout(old *Config) (route, setting string) {
 				before, after, untrusting = old.newExplainer(), c.newExplainer(), plain.newExplainer()
 			}
 			for _, q := range c.listVisits(r, peer) {
-				admits := func(h *proxy.Handler) bool { return h.Explain(q).Status != http.StatusForbidden }
+				admits := func(h *proxy.Proxy) bool { return h.Explain(q).Status != http.StatusForbidden }
 				if admits(after) || !admits(before) || !admits(untrusting) {
 					continue
 				}
 				e := after.Explain(q)
-				if slices.ContainsFunc(e.Rules, func(m proxy.Met) bool { return m.Key == "allow" }) {
+				if slices.ContainsFunc(e.Rules, func(m proxy.AppliedRule) bool { return m.Key == "allow" }) {
 					return e.Route, "allow"
 				}
 				return e.Route, "when"
@@ -86,10 +86,10 @@ func (c *Config) listVisits(r Route, peer netip.Addr) (all []proxy.Question) {
 	return all
 }
 
-func (c *Config) newExplainer() *proxy.Handler {
+func (c *Config) newExplainer() *proxy.Proxy {
 	site, err := c.Site()
 	if err != nil { // parsing has compiled the same routes
-		site = new(proxy.Site)
+		site = new(proxy.Settings)
 	}
 	empty := node.NewSnapshot(node.Parts{Live: node.NewLiveSet()})
 	return proxy.New(proxy.Config{Snapshot: func() *node.Snapshot { return empty }}, site)

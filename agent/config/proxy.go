@@ -14,7 +14,7 @@ import (
 // Proxy is the table [proxy]. The defaults come from packages proxy and h1.
 type Proxy struct {
 	// Site has only the settings of this table. An empty BufferDir stands for node.state_dir.
-	proxy.Site
+	proxy.Settings
 
 	Drain         time.Duration // graceful shutdown timeout for requests in flight
 	ShutdownDelay time.Duration // how long a stopping agent fails readiness but accepts requests

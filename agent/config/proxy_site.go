@@ -13,7 +13,7 @@ import (
 // Site compiles the routes, and returns a new site with the settings that apply before a member is
 // chosen. To serve requests, the caller adds the status page and the connection settings, and
 // replaces Origins, which have only Farm, URL and Default.
-func (c *Config) Site() (*proxy.Site, error) {
+func (c *Config) Site() (*proxy.Settings, error) {
 	list := make([]route.Route, 0, len(c.Route))
 	for _, r := range c.Route {
 		list = append(list, r.Route)
@@ -22,7 +22,7 @@ func (c *Config) Site() (*proxy.Site, error) {
 	if err != nil {
 		return nil, err
 	}
-	site := new(c.Proxy.Site)
+	site := new(c.Proxy.Settings)
 	site.BufferDir = cmp.Or(site.BufferDir, c.Node.StateDir)
 	site.Routes = routes
 	site.Cookie = c.Cookie
@@ -84,7 +84,7 @@ func (l Listen) proxyListener() proxy.Listener {
 }
 
 // auditedSite is like [Config.Site], but includes the listeners that still lack a certificate.
-func (p *parser) auditedSite() (*proxy.Site, error) {
+func (p *parser) auditedSite() (*proxy.Settings, error) {
 	site, err := p.cfg.Site()
 	if err != nil {
 		return nil, err

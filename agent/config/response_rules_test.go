@@ -23,7 +23,7 @@ compress_min_size = 0
 [[route]]
 path = "/b"
 answer = 200`, env)
-	site, route := new(c.Proxy.Site).Responses, c.Route[0].Responses
+	site, route := new(c.Proxy.Settings).Responses, c.Route[0].Responses
 	if reads != 1 || site.ErrorPages["5xx"] == nil || site.ErrorPages["5xx"] != route.ErrorPages["503"] || len(site.ErrorPages) != 2 {
 		t.Errorf("%d reads gave %v and %v", reads, site.ErrorPages, route.ErrorPages)
 	}
@@ -65,7 +65,7 @@ func TestInterceptErrorsTakesStatuses(t *testing.T) {
 	for value, want := range map[string]string{
 		`true`: "true []", `[]`: "false []", `404`: "true [404]", `["5xx", 410, "404"]`: "true [404 410 5xx]",
 	} {
-		r := mustParse(t, "cluster = 'a'\n[proxy]\nintercept_errors = "+value, hostEnv()).Proxy.Site.Responses
+		r := mustParse(t, "cluster = 'a'\n[proxy]\nintercept_errors = "+value, hostEnv()).Proxy.Settings.Responses
 		if got := fmt.Sprint(*r.InterceptErrors, r.InterceptStatuses); got != want {
 			t.Errorf("%s: got %s, want %s", value, got, want)
 		}

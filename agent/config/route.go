@@ -334,7 +334,7 @@ func (p *parser) ensureImplicitFarm(g *rewriteTarget) string {
 	}
 	none := p.None("farm")
 	p.cfg.Farm = append(p.cfg.Farm, Farm{
-		Name: name, Chain: p.defaultChain(s), Reach: p.readConnectionSettings(none, g.url),
+		Name: name, Chain: p.defaultChain(s), Conns: p.readConnectionSettings(none, g.url),
 		Member: []Physical{{Name: name, URL: g.url, Weight: 1}},
 	})
 	p.farmTables, p.memberTables = append(p.farmTables, none), append(p.memberTables, []*section{none})

@@ -181,7 +181,7 @@ to = '`+row.to+`'
 		if f.Name != row.farm || m.Name != row.farm || m.URL.String() != row.url || m.Weight != 1 {
 			t.Errorf("%s: %s is farm %q with member %q at %v", row.what, row.to, f.Name, m.Name, m.URL)
 		}
-		if d := cmp.Diff(c.Farm[0].Reach, f.Reach); d != "" {
+		if d := cmp.Diff(c.Farm[0].Conns, f.Conns); d != "" {
 			t.Errorf("%s: connection settings differ from other farms' (-want +got):\n%s", row.what, d)
 		}
 		if d := cmp.Diff(candidacy.DefaultChain(), f.Chain.Text()); d != "" {

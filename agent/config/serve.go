@@ -15,16 +15,16 @@ import (
 type Serve struct {
 	Farm   string   // at most 32 bytes
 	Origin *url.URL // http, https or h2c URL with an explicit port, or a [node.SocketURL]
-	Reach  Reach
+	Conns  ConnSettings
 	// Capacity is the number of concurrent requests that the origin handles at full speed, up to
 	// 1e6: about its CPU count, or more if it mostly waits. Default: the CPUs within cgroup limits.
 	Capacity float64
 	// LearnCapacity says that capacity is not configured, so Capacity is only the first guess.
 	LearnCapacity bool
 	// OverloadProtection makes the agent queue requests that an overloaded origin cannot take.
-	// Default: true, unless Reach.Connections is set.
+	// Default: true, unless ConnSettings.Connections is set.
 	OverloadProtection bool
-	// OverloadQueue limits the wait of such a request. It is Reach.Queue if that is set, or else 0.
+	// OverloadQueue limits the wait of such a request. It is ConnSettings.Queue if that is set, or else 0.
 	OverloadQueue time.Duration
 	// Weight multiplies its share of requests. It is above 0 and at most 1e6. Default: 1.
 	Weight float64
@@ -78,11 +78,11 @@ func (p *parser) readServe(s *section) {
 	v.CheckMaintenance = s.Bool("check_maintenance")
 	v.StatusURL = readPageURL(s, "status_url", `"http://127.0.0.1:8080/server-status?auto"`)
 	v.Default = s.Bool("default")
-	v.Reach = p.readConnectionSettings(s, v.Origin)
+	v.Conns = p.readConnectionSettings(s, v.Origin)
 	v.LearnCapacity = !s.Has("capacity")
 	v.OverloadProtection = s.BoolOr("overload_protection", !s.Has("connections"))
 	if s.Has("queue") {
-		v.OverloadQueue = v.Reach.Queue
+		v.OverloadQueue = v.Conns.Queue
 	}
 	p.cfg.Serve = append(p.cfg.Serve, v)
 	if len(p.cfg.Serve) == node.MaxFarms+1 {

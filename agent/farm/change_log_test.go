@@ -152,7 +152,7 @@ func TestChangeLogIsRateLimited(t *testing.T) {
 func TestStateAuthorIsReportedOnEveryAgent(t *testing.T) {
 	var told []string
 	said := func(_ bool, name, state, why, by string) { told = append(told, name+" "+state+" "+why+" "+by) }
-	here := newStoreOf(t, Config{Self: id(1), Layout: twoFarms(), Start: start, Log: slog.New(slog.DiscardHandler), Said: said})
+	here := newStoreOf(t, Config{Self: id(1), Layout: twoFarms(), Start: start, Log: slog.New(slog.DiscardHandler), OnChange: said})
 	there := newStore(t, 2, twoFarms())
 	here.mustUpdate(t, start, parseUpdate("physical app01 off: disk"))
 	here.mustUpdate(t, start, parseUpdate("physical app01 off: another reason"))

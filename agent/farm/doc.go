@@ -40,7 +40,7 @@
 // # Mirroring
 //
 // Updates can be mirrored over HTTP to another Athena API, possibly in another cluster
-// ([Store.Said], [Store.Mirror]; package status/athena describes the format). States keep their
+// ([Store.Changes], [Store.Mirror]; package status/athena describes the format). States keep their
 // versions, so the newest wins there too and an echo changes nothing. Statistics have no version,
 // and transit time would make them look newer on every round trip. So an agent mirrors only
 // statistics that were pushed directly to it, and the target spreads them only within its own

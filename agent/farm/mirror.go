@@ -20,11 +20,11 @@ const maxDifferences = 1000
 // push, because mirroring does not preserve ages exactly.
 const statAgeTolerance = time.Second
 
-// Said returns the changes since the mark, for sending to a mirror target, and the next mark. For
+// Changes returns the changes since the mark, for sending to a mirror target, and the next mark. For
 // the zero Mark it returns every configured farm, with its members, and every physical, even if
 // never updated, so that the target can compare configurations. A physical's statistics are always
 // returned together.
-func (s *Store) Said(since Mark) (all []node.Said, next Mark) {
+func (s *Store) Changes(since Mark) (all []node.MirroredState, next Mark) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var members map[string][]string
@@ -35,7 +35,7 @@ func (s *Store) Said(since Mark) (all []node.Said, next Mark) {
 		if e.changeSeq < uint64(since) {
 			continue
 		}
-		v := node.Said{Farm: e.isFarm, Name: e.name, OnOff: e.exportState(onOff), UpDown: e.exportState(upDown)}
+		v := node.MirroredState{Farm: e.isFarm, Name: e.name, OnOff: e.exportState(onOff), UpDown: e.exportState(upDown)}
 		switch {
 		case !e.isFarm:
 			v.Stats, v.Updated = e.locallyPushed(), e.lastPush
@@ -93,7 +93,7 @@ func (l *layout) memberNamesByFarm() map[string][]string {
 //
 // Mirror returns the number of entries that are configured locally and up to 1,001 sentences that
 // describe differences between the configurations. If any entry is invalid, it applies nothing.
-func (s *Store) Mirror(by string, said []node.Said, now time.Time) (listed int, differences []string, err error) {
+func (s *Store) Mirror(by string, said []node.MirroredState, now time.Time) (listed int, differences []string, err error) {
 	states := make([][numAxes]*state, len(said))
 	for i := range said {
 		states[i], err = validateMirrored(&said[i], now)
@@ -128,7 +128,7 @@ func (s *Store) Mirror(by string, said []node.Said, now time.Time) (listed int, 
 }
 
 // validateMirrored checks a mirrored entry and returns its states, with nil for an absent axis.
-func validateMirrored(v *node.Said, now time.Time) (states [numAxes]*state, err error) {
+func validateMirrored(v *node.MirroredState, now time.Time) (states [numAxes]*state, err error) {
 	for p, remote := range [numAxes]*node.SaidState{onOff: v.OnOff, upDown: v.UpDown} {
 		if remote == nil {
 			continue
@@ -175,7 +175,7 @@ func (s *Store) applyMirroredStates(e *entity, states [numAxes]*state, by string
 }
 
 // applyMirroredStats merges a physical's statistics and the time of its last update.
-func (s *Store) applyMirroredStats(e *entity, v *node.Said, now time.Time, d *configDiff) {
+func (s *Store) applyMirroredStats(e *entity, v *node.MirroredState, now time.Time, d *configDiff) {
 	lastUpdate, changed := v.Updated, false
 	if lastUpdate.After(now) {
 		lastUpdate = now
@@ -232,7 +232,7 @@ func (d *configDiff) list() []string {
 }
 
 // compareMembers compares a mirrored farm's members with the sorted local ones.
-func (d *configDiff) compareMembers(v *node.Said, local []string) {
+func (d *configDiff) compareMembers(v *node.MirroredState, local []string) {
 	remote := slices.Compact(slices.Sorted(slices.Values(v.Members)))
 	for _, name := range remote {
 		if _, found := slices.BinarySearch(local, name); !found {

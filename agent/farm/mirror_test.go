@@ -17,7 +17,7 @@ import (
 // shiftTimes returns a copy of the mirrored data with all timestamps moved forward by the
 // given duration. Mirroring sends ages instead of timestamps, so this is what a target sees if its
 // clock is ahead or the delivery is delayed.
-func shiftTimes(said []node.Said, later time.Duration) []node.Said {
+func shiftTimes(said []node.MirroredState, later time.Duration) []node.MirroredState {
 	all := slices.Clone(said)
 	for i := range all {
 		v := &all[i]
@@ -45,7 +45,7 @@ const mirrorSource = "10.58.4.2"
 // store reports.
 func (s *Store) mirrorTo(t testing.TB, to *Store, now time.Time) []string {
 	t.Helper()
-	said, _ := s.Said(0)
+	said, _ := s.Changes(0)
 	_, differences, err := to.Mirror(mirrorSource, said, now)
 	if err != nil {
 		t.Fatal(err)
@@ -54,7 +54,7 @@ func (s *Store) mirrorTo(t testing.TB, to *Store, now time.Time) []string {
 }
 
 // names returns the names of the farms and static servers in mirrored data.
-func names(said []node.Said) string {
+func names(said []node.MirroredState) string {
 	var all []string
 	for _, v := range said {
 		all = append(all, v.Name)
@@ -65,8 +65,8 @@ func names(said []node.Said) string {
 func TestMirrorGetsFullStateThenChanges(t *testing.T) {
 	s := newStore(t, 1, twoFarms())
 	s.mustUpdate(t, start, parseUpdate("physical app01 off: disks"), statsUpdate("app01", "load", 0.5))
-	all, mark := s.Said(0)
-	want := []node.Said{
+	all, mark := s.Changes(0)
+	want := []node.MirroredState{
 		{Farm: true, Name: "reports", Members: []string{"app01", "app02"}},
 		{
 			Name: "app01", Stats: []node.Stat{{Name: "load", Value: 0.5, At: start}}, Updated: start,
@@ -78,14 +78,14 @@ func TestMirrorGetsFullStateThenChanges(t *testing.T) {
 	if diff := cmp.Diff(want, all); diff != "" {
 		t.Errorf("everything (-want +got):\n%s", diff)
 	}
-	if none, same := s.Said(mark); len(none) != 0 || same != mark {
+	if none, same := s.Changes(mark); len(none) != 0 || same != mark {
 		t.Errorf("without changes, got %q, want nothing", names(none))
 	}
 	s.mustUpdate(t, start.Add(time.Second), statsUpdate("app02", "load", 1.0), parseUpdate("farm jobs down"))
-	if some, _ := s.Said(mark); names(some) != "app02 jobs" || some[1].Members != nil || some[1].UpDown.State != "down" {
+	if some, _ := s.Changes(mark); names(some) != "app02 jobs" || some[1].Members != nil || some[1].UpDown.State != "down" {
 		t.Errorf("got changes %+v, want app02 and jobs", some)
 	}
-	if again, _ := s.Said(mark); names(again) != "app02 jobs" {
+	if again, _ := s.Changes(mark); names(again) != "app02 jobs" {
 		t.Errorf("asking again from the same mark: got %q, want app02 jobs", names(again))
 	}
 }
@@ -144,7 +144,7 @@ func TestMirrorReportsDifferencesAndAppliesTheRest(t *testing.T) {
 	}})
 	b := newStore(t, 2, twoFarms())
 	a.mustUpdate(t, start, parseUpdate("physical app01 off"), parseUpdate("physical app09 off"), parseUpdate("farm shop off"))
-	said, _ := a.Said(0)
+	said, _ := a.Changes(0)
 	listed, differences, err := b.Mirror(mirrorSource, said, start)
 	want := []string{
 		`farm "reports": member "app09" is not configured on the mirror target`,
@@ -159,13 +159,13 @@ func TestMirrorReportsDifferencesAndAppliesTheRest(t *testing.T) {
 	}
 	full := newStore(t, 3, twoFarms())
 	full.mustUpdate(t, start, node.Update{Name: "app01", Stats: numberedStats(0, node.MaxStats)})
-	one := []node.Said{{Name: "app01", Stats: stats("other", 1.0)}}
+	one := []node.MirroredState{{Name: "app01", Stats: stats("other", 1.0)}}
 	if _, d, err := full.Mirror(mirrorSource, one, start); len(d) != 1 || !strings.Contains(d[0], `64 statistics on the mirror target: ignored "other"`) {
 		t.Errorf("at the statistics limit: got %q, %v, want one difference", d, err)
 	}
-	var many []node.Said
+	var many []node.MirroredState
 	for i := range maxDifferences + 7 {
-		many = append(many, node.Said{Name: fmt.Sprintf("x%d", i)})
+		many = append(many, node.MirroredState{Name: fmt.Sprintf("x%d", i)})
 	}
 	if _, d, _ := b.Mirror(mirrorSource, many, start); len(d) != maxDifferences+1 || d[maxDifferences] != "7 more differences" {
 		t.Errorf("got %d differences ending in %q, want a truncated list", len(d), d[len(d)-1])
@@ -173,13 +173,13 @@ func TestMirrorReportsDifferencesAndAppliesTheRest(t *testing.T) {
 }
 
 func TestInvalidMirrorDataIsRejectedEntirely(t *testing.T) {
-	state := func(edit func(*node.SaidState)) node.Said {
+	state := func(edit func(*node.SaidState)) node.MirroredState {
 		v := node.SaidState{State: "off", Since: start, Counter: 5, Node: id(9)}
 		edit(&v)
-		return node.Said{Name: "app02", OnOff: &v}
+		return node.MirroredState{Name: "app02", OnOff: &v}
 	}
 	for what, tc := range map[string]struct {
-		said node.Said
+		said node.MirroredState
 		want string
 	}{
 		"an unknown state":                  {state(func(v *node.SaidState) { v.State = "offf" }), "offf"},
@@ -187,17 +187,17 @@ func TestInvalidMirrorDataIsRejectedEntirely(t *testing.T) {
 		"a counter far in the future":       {state(func(v *node.SaidState) { v.Counter = math.MaxUint64 }), "version"},
 		"no counter":                        {state(func(v *node.SaidState) { v.Counter = 0 }), "version"},
 		"no node":                           {state(func(v *node.SaidState) { v.Node = node.ID{} }), "version"},
-		"a draining farm":                   {node.Said{Farm: true, Name: "jobs", OnOff: &node.SaidState{State: "drain", Counter: 5, Node: id(9)}}, "drain"},
-		"a farm with statistics":            {node.Said{Farm: true, Name: "jobs", Stats: stats("load", 1.0)}, "no statistics"},
-		"a negative statistic":              {node.Said{Name: "app02", Stats: stats("load", -1.0)}, "must be 0 or greater"},
-		"a statistic that is NaN":           {node.Said{Name: "app02", Stats: stats("load", math.NaN())}, "finite"},
-		"a statistic with a bad name":       {node.Said{Name: "app02", Stats: stats("lo\nad", 1.0)}, "letters"},
-		"too many statistics":               {node.Said{Name: "app02", Stats: numberedStats(0, node.MaxStats+1)}, "at most 64"},
-		"an error in an unconfigured entry": {node.Said{Name: "app99", Stats: stats("load", -1.0)}, "app99"},
+		"a draining farm":                   {node.MirroredState{Farm: true, Name: "jobs", OnOff: &node.SaidState{State: "drain", Counter: 5, Node: id(9)}}, "drain"},
+		"a farm with statistics":            {node.MirroredState{Farm: true, Name: "jobs", Stats: stats("load", 1.0)}, "no statistics"},
+		"a negative statistic":              {node.MirroredState{Name: "app02", Stats: stats("load", -1.0)}, "must be 0 or greater"},
+		"a statistic that is NaN":           {node.MirroredState{Name: "app02", Stats: stats("load", math.NaN())}, "finite"},
+		"a statistic with a bad name":       {node.MirroredState{Name: "app02", Stats: stats("lo\nad", 1.0)}, "letters"},
+		"too many statistics":               {node.MirroredState{Name: "app02", Stats: numberedStats(0, node.MaxStats+1)}, "at most 64"},
+		"an error in an unconfigured entry": {node.MirroredState{Name: "app99", Stats: stats("load", -1.0)}, "app99"},
 	} {
 		s := newStore(t, 1, twoFarms())
-		good := node.Said{Name: "app01", Stats: stats("load", 1.0), OnOff: &node.SaidState{State: "off", Counter: 5, Node: id(9)}}
-		_, _, err := s.Mirror(mirrorSource, []node.Said{good, tc.said}, start)
+		good := node.MirroredState{Name: "app01", Stats: stats("load", 1.0), OnOff: &node.SaidState{State: "off", Counter: 5, Node: id(9)}}
+		_, _, err := s.Mirror(mirrorSource, []node.MirroredState{good, tc.said}, start)
 		if err == nil || !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%s: %v", what, err)
 		}
@@ -219,7 +219,7 @@ func TestMirroredDataSpreadsInTargetCluster(t *testing.T) {
 	}
 	_ = isSignaled(a.Changed())
 	for _, s := range []*Store{b1, b2} {
-		said, _ := s.Said(0)
+		said, _ := s.Changes(0)
 		for _, v := range said {
 			if len(v.Stats) > 0 || !v.Updated.IsZero() {
 				t.Errorf("agent %v would mirror %+v back", s.self, v)
@@ -234,7 +234,7 @@ func TestMirroredDataSpreadsInTargetCluster(t *testing.T) {
 func TestNewerStatesWinOverMirroredOnes(t *testing.T) {
 	a, b := newStore(t, 1, twoFarms()), newStore(t, 2, twoFarms())
 	a.mustUpdate(t, start, parseUpdate("physical app01 off: disks"))
-	old, _ := a.Said(0)
+	old, _ := a.Changes(0)
 	b.mustUpdate(t, start.Add(time.Second), parseUpdate("physical app01 on, down: net"))
 	if _, _, err := b.Mirror(mirrorSource, old, start.Add(2*time.Second)); err != nil {
 		t.Fatal(err)
@@ -249,7 +249,7 @@ func TestRepeatedStatisticsAreNotChanges(t *testing.T) {
 	a.mustUpdate(t, start, statsUpdate("app01", "load", 2.0))
 	a.mirrorTo(t, b, start)
 	_, _ = b.Notes(start)
-	said, _ := a.Said(0)
+	said, _ := a.Changes(0)
 	for i := range said {
 		said[i].Updated = time.Time{} // each repeat may be a few ms newer
 	}
@@ -294,7 +294,7 @@ func TestMutualMirroringConverges(t *testing.T) {
 		}
 		marks := map[*Store]Mark{}
 		tell := func(from, to *Store) (told int) {
-			said, next := from.Said(marks[from])
+			said, next := from.Changes(marks[from])
 			left := clock(from)
 			now = now.Add(time.Duration(rapid.IntRange(0, 5000).Draw(rt, "way, ms")) * time.Millisecond)
 			// Shift the timestamps by the delay and the clock skew, because mirroring sends ages

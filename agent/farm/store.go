@@ -18,8 +18,8 @@ type Config struct {
 	Log    *slog.Logger // receives state changes and their authors; nil means slog.Default()
 	Start  time.Time    // start of the first expect_update period
 
-	// Said, if not nil, is called when a local or remote update changes a farm or physical's state.
-	Said func(isFarm bool, name, state, why, by string)
+	// OnChange, if not nil, is called when a local or remote update changes a farm or physical's state.
+	OnChange func(isFarm bool, name, state, why, by string)
 }
 
 // Store holds the states and statistics of the configured farms and physicals. It is safe for
@@ -63,7 +63,7 @@ func New(cfg Config) (*Store, error) {
 		self: cfg.Self, writeFile: statedir.WriteFile, changed: make(chan struct{}, 1), saveNeeded: make(chan struct{}, 1),
 		saveRequests: make(chan chan struct{}), layout: newLayout(cfg.Layout, &layout{}, cfg.Start),
 	}
-	s.changeLog.log, s.changeLog.onChange = cfg.Log, cfg.Said
+	s.changeLog.log, s.changeLog.onChange = cfg.Log, cfg.OnChange
 	if s.changeLog.log == nil {
 		s.changeLog.log = slog.Default()
 	}

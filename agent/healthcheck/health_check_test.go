@@ -121,7 +121,7 @@ func TestCheck(t *testing.T) {
 				if c.origin != nil {
 					dial = c.origin.Dial
 				}
-				o := newOrigin(t, OriginConfig{Check: c.path, Good: c.good, Dial: dial})
+				o := newOrigin(t, Config{Check: c.path, Good: c.good, Dial: dial})
 				began := time.Now()
 				o.Probe(t.Context())
 				if took := time.Since(began); took > time.Second {
@@ -155,7 +155,7 @@ func TestReasonsAreStableAcrossVersions(t *testing.T) {
 		{"https://h", "connect: TLS: ", &fakeOrigin{handler: notTLS}, false},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			cfg := OriginConfig{URL: mustURL(t, c.url), Check: "/health", Dial: c.origin.Dial}
+			cfg := Config{URL: mustURL(t, c.url), Check: "/health", Dial: c.origin.Dial}
 			o := newOrigin(t, cfg)
 			o.Probe(t.Context())
 			time.Sleep(time.Second) // let the fake origin finish
@@ -169,7 +169,7 @@ func TestReasonsAreStableAcrossVersions(t *testing.T) {
 }
 
 func TestNotReadyBeforeTheFirstCheck(t *testing.T) {
-	o := newOrigin(t, OriginConfig{Farm: "web"})
+	o := newOrigin(t, Config{Farm: "web"})
 	if ready, why := o.Ready(); ready || why != "not checked yet" {
 		t.Errorf("Ready() = %v, %q", ready, why)
 	}
@@ -192,7 +192,7 @@ func TestCheckAndStatusShareTheTimeout(t *testing.T) {
 			}
 			neverRespond(c)
 		}}
-		o := newOrigin(t, OriginConfig{Check: "/health", StatusURL: mustURL(t, "http://origin.test:8080/s"), Dial: web.Dial})
+		o := newOrigin(t, Config{Check: "/health", StatusURL: mustURL(t, "http://origin.test:8080/s"), Dial: web.Dial})
 		began := time.Now()
 		o.Probe(t.Context())
 		if took := time.Since(began); took != time.Second {
@@ -228,7 +228,7 @@ func TestOneLostSYNDoesNotFailCheck(t *testing.T) {
 	for _, path := range []string{"", "/health"} {
 		synctest.Test(t, func(t *testing.T) {
 			web, dials := &fakeOrigin{handler: respondWithStatus(200)}, 0
-			o := newOrigin(t, OriginConfig{Check: path, Fall: 1, Rise: 1, Dial: func(ctx context.Context, network, addr string) (net.Conn, error) {
+			o := newOrigin(t, Config{Check: path, Fall: 1, Rise: 1, Dial: func(ctx context.Context, network, addr string) (net.Conn, error) {
 				dials++
 				if dials%2 == 1 {
 					<-ctx.Done()

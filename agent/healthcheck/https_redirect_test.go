@@ -51,7 +51,7 @@ func TestCheckRepeatsAfterRedirectToHTTPS(t *testing.T) {
 					fmt.Fprintf(conn, "HTTP/1.1 %d X\r\nlocation: %s\r\n\r\n", status, c.location)
 				}
 			}
-			o, err := NewOrigin(OriginConfig{
+			o, err := New(Config{
 				URL: &url.URL{Scheme: "http", Host: "127.0.0.1:8080"}, Host: "app", Check: "/up", Good: c.good,
 				Dial: func(context.Context, string, string) (net.Conn, error) {
 					client, server := net.Pipe()
@@ -73,7 +73,7 @@ func TestCheckRepeatsAfterRedirectToHTTPS(t *testing.T) {
 func FuzzRedirectLocation(f *testing.F) {
 	f.Add("https://[::1]:443")
 	f.Add("//[::1]/")
-	o, err := NewOrigin(OriginConfig{URL: &url.URL{Scheme: "http", Host: "[::1]:8080"}, Check: "/"})
+	o, err := New(Config{URL: &url.URL{Scheme: "http", Host: "[::1]:8080"}, Check: "/"})
 	if err != nil {
 		f.Fatal(err)
 	}

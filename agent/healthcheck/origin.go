@@ -18,8 +18,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// OriginConfig configures the health checks of an origin.
-type OriginConfig struct {
+// Config configures the health checks of an origin.
+type Config struct {
 	Farm string
 	URL  *url.URL // http://, https:// or h2c://host:port; the path is ignored. Required.
 	// Check is the path and optional query of an HTTP health check; see Good. If it is empty, the
@@ -71,7 +71,7 @@ type OriginConfig struct {
 // Origin monitors the health of one origin. Probe and Run need a single caller. The other methods
 // are safe for concurrent use, and Ready, Busy and StatusError take no lock.
 type Origin struct {
-	cfg      OriginConfig
+	cfg      Config
 	checkURL *url.URL // nil for a connect-only check
 
 	usesFallbackHost atomic.Bool
@@ -105,9 +105,9 @@ type workerStatus struct {
 	err     error
 }
 
-// NewOrigin validates cfg and returns an Origin, which is not ready until a check succeeds. No
+// New validates cfg and returns an Origin, which is not ready until a check succeeds. No
 // checks run until Probe or Run is called.
-func NewOrigin(cfg OriginConfig) (*Origin, error) {
+func New(cfg Config) (*Origin, error) {
 	if err := validateURL("origin", cfg.URL, "http", "https", "h2c"); err != nil {
 		return nil, err
 	}

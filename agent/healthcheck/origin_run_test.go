@@ -41,7 +41,7 @@ func (f *readinessLog) check(t *testing.T, want ...string) {
 func TestRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		web := &fakeOrigin{err: errRefused}
-		o := newOrigin(t, OriginConfig{Check: "/health", Dial: web.Dial})
+		o := newOrigin(t, Config{Check: "/health", Dial: web.Dial})
 		f := &readinessLog{o: o, began: time.Now()}
 		ctx, stop := context.WithCancel(t.Context())
 		var wg sync.WaitGroup
@@ -78,7 +78,7 @@ func TestRun(t *testing.T) {
 func TestConnectFailureMarksOriginDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		web := &fakeOrigin{handler: neverRespond}
-		o := newOrigin(t, OriginConfig{Dial: web.Dial})
+		o := newOrigin(t, Config{Dial: web.Dial})
 		f := &readinessLog{o: o, began: time.Now()}
 		ctx, stop := context.WithCancel(t.Context())
 		var wg sync.WaitGroup
@@ -105,7 +105,7 @@ func TestProbesNeverOverlap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var under, most, probes int
 		web := &fakeOrigin{handler: neverRespond}
-		o := newOrigin(t, OriginConfig{Check: "/", Dial: func(ctx context.Context, network, addr string) (net.Conn, error) {
+		o := newOrigin(t, Config{Check: "/", Dial: func(ctx context.Context, network, addr string) (net.Conn, error) {
 			conn, err := web.Dial(ctx, network, addr)
 			probes++
 			under++
@@ -124,7 +124,7 @@ func TestProbesNeverOverlap(t *testing.T) {
 func TestRunEnforcesMinProbeInterval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		web := &fakeOrigin{handler: neverRespond}
-		o := newOrigin(t, OriginConfig{Dial: web.Dial})
+		o := newOrigin(t, Config{Dial: web.Dial})
 		ctx, stop := context.WithTimeout(t.Context(), 950*time.Millisecond)
 		defer stop()
 		o.Run(ctx, 0, nil)
@@ -137,7 +137,7 @@ func TestRunEnforcesMinProbeInterval(t *testing.T) {
 func TestCanceledCheckDoesNotCount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		web := &fakeOrigin{handler: respondWithStatus(200)}
-		o := newOrigin(t, OriginConfig{Check: "/", Fall: 1, Dial: web.Dial})
+		o := newOrigin(t, Config{Check: "/", Fall: 1, Dial: web.Dial})
 		o.Probe(t.Context())
 		web.set(nil, neverRespond)
 		ctx, stop := context.WithTimeout(t.Context(), 500*time.Millisecond)

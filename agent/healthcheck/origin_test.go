@@ -32,12 +32,12 @@ func mustURL(t testing.TB, s string) *url.URL {
 	return u
 }
 
-func newOrigin(t testing.TB, cfg OriginConfig) *Origin {
+func newOrigin(t testing.TB, cfg Config) *Origin {
 	t.Helper()
 	if cfg.URL == nil {
 		cfg.URL = mustURL(t, "http://origin.test:8080")
 	}
-	o, err := NewOrigin(cfg)
+	o, err := New(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -129,21 +129,21 @@ func TestNewOriginRejectsInvalidConfig(t *testing.T) {
 	ok := mustURL(t, "http://127.0.0.1:8080")
 	for _, c := range []struct {
 		name string
-		cfg  OriginConfig
+		cfg  Config
 		want string
 	}{
-		{"no URL", OriginConfig{}, "origin is missing"},
-		{"another scheme", OriginConfig{URL: mustURL(t, "fcgi://127.0.0.1:9000")}, "want http or https or h2c://host:port"},
-		{"no host", OriginConfig{URL: mustURL(t, "http://:80")}, "want http or https or h2c://host:port"},
-		{"HTTPS status page", OriginConfig{URL: ok, StatusURL: mustURL(t, "https://h/status")}, "want http://host:port"},
-		{"password is redacted", OriginConfig{URL: mustURL(t, "ftp://u:secret@h")}, "u:xxxxx@h"},
-		{"check without a leading slash", OriginConfig{URL: ok, Check: "health"}, `check "health"`},
-		{"check with a full URL", OriginConfig{URL: ok, Check: "http://example.org/"}, "want a path"},
-		{"check with a line break", OriginConfig{URL: ok, Check: "/a\r\nb"}, "want a path"},
-		{"status URL without a host", OriginConfig{URL: ok, StatusURL: mustURL(t, "/status")}, "status_url"},
-		{"negative timeout", OriginConfig{URL: ok, Timeout: -1}, "must not be negative"},
+		{"no URL", Config{}, "origin is missing"},
+		{"another scheme", Config{URL: mustURL(t, "fcgi://127.0.0.1:9000")}, "want http or https or h2c://host:port"},
+		{"no host", Config{URL: mustURL(t, "http://:80")}, "want http or https or h2c://host:port"},
+		{"HTTPS status page", Config{URL: ok, StatusURL: mustURL(t, "https://h/status")}, "want http://host:port"},
+		{"password is redacted", Config{URL: mustURL(t, "ftp://u:secret@h")}, "u:xxxxx@h"},
+		{"check without a leading slash", Config{URL: ok, Check: "health"}, `check "health"`},
+		{"check with a full URL", Config{URL: ok, Check: "http://example.org/"}, "want a path"},
+		{"check with a line break", Config{URL: ok, Check: "/a\r\nb"}, "want a path"},
+		{"status URL without a host", Config{URL: ok, StatusURL: mustURL(t, "/status")}, "status_url"},
+		{"negative timeout", Config{URL: ok, Timeout: -1}, "must not be negative"},
 	} {
-		if _, err := NewOrigin(c.cfg); err == nil || !strings.Contains(err.Error(), c.want) {
+		if _, err := New(c.cfg); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: error %v, want one with %q", c.name, err, c.want)
 		}
 	}
@@ -166,7 +166,7 @@ func respondByPath(byPath map[string]string) func(net.Conn) {
 func TestBusy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		web := &fakeOrigin{}
-		o := newOrigin(t, OriginConfig{StatusURL: mustURL(t, "http://origin.test:8080/server-status?auto"), Dial: web.Dial})
+		o := newOrigin(t, Config{StatusURL: mustURL(t, "http://origin.test:8080/server-status?auto"), Dial: web.Dial})
 		for _, c := range []struct {
 			name        string
 			answer      func(net.Conn)
@@ -235,7 +235,7 @@ func TestRealSockets(t *testing.T) {
 	defer web.Close()
 	probe := func(path string) (bool, string) {
 		requests.Store(0)
-		o := newOrigin(t, OriginConfig{URL: mustURL(t, web.URL), Check: path, Timeout: 10 * time.Second})
+		o := newOrigin(t, Config{URL: mustURL(t, web.URL), Check: path, Timeout: 10 * time.Second})
 		o.Probe(t.Context())
 		return o.Ready()
 	}
@@ -257,7 +257,7 @@ func TestRealSockets(t *testing.T) {
 	}
 	withUser := mustURL(t, web.URL)
 	withUser.User = url.UserPassword("check", "secret")
-	newOrigin(t, OriginConfig{URL: withUser, Check: "/health"}).Probe(t.Context())
+	newOrigin(t, Config{URL: withUser, Check: "/health"}).Probe(t.Context())
 	if user, password, _ := asked.Load().BasicAuth(); user != "check" || password != "secret" {
 		t.Errorf("got user %q, password %q; want those in the URL", user, password)
 	}
@@ -314,7 +314,7 @@ func TestCheckOverHTTPSAndH2C(t *testing.T) {
 		{"h2c, error status", asH2C, "/other", nil, "GET /other: 418"},
 		{"h2c to a TLS server", strings.Replace(secure.URL, "https:", "h2c:", 1), "/health", nil, "GET /health: "},
 	} {
-		o := newOrigin(t, OriginConfig{URL: mustURL(t, c.url), Check: c.check, TLS: c.tls, Timeout: 10 * time.Second})
+		o := newOrigin(t, Config{URL: mustURL(t, c.url), Check: c.check, TLS: c.tls, Timeout: 10 * time.Second})
 		o.Probe(t.Context())
 		if ready, why := o.Ready(); ready != (c.why == "") || !strings.HasPrefix(why, c.why) {
 			t.Errorf("%s: %v, %q, want %q", c.name, ready, why, c.why)
@@ -334,7 +334,7 @@ func TestNoProxyFromTheEnvironment(t *testing.T) {
 	t.Setenv("HTTP_PROXY", "http://proxy.test:3128")
 	t.Setenv("http_proxy", "http://proxy.test:3128")
 	var dialled string
-	o := newOrigin(t, OriginConfig{Check: "/", Dial: func(_ context.Context, _, addr string) (net.Conn, error) {
+	o := newOrigin(t, Config{Check: "/", Dial: func(_ context.Context, _, addr string) (net.Conn, error) {
 		dialled = addr
 		return nil, errors.New("seen")
 	}})
@@ -385,7 +385,7 @@ func TestRiseFallCounter(t *testing.T) {
 
 func TestCheckIgnoresFileDescriptorExhaustion(t *testing.T) {
 	for _, check := range []string{"", "/health"} {
-		o, err := NewOrigin(OriginConfig{
+		o, err := New(Config{
 			Farm: "web", URL: &url.URL{Scheme: "http", Host: "127.0.0.1:1"}, Check: check,
 			Dial: func(context.Context, string, string) (net.Conn, error) { return nil, syscall.EMFILE },
 		})

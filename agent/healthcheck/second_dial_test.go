@@ -24,7 +24,7 @@ func TestSecondDialAfterSocketDeadline(t *testing.T) {
 			}
 			return web.Dial(ctx, network, addr)
 		}
-		o := newOrigin(t, OriginConfig{Check: "/health", Fall: 1, Rise: 1, Dial: dial})
+		o := newOrigin(t, Config{Check: "/health", Fall: 1, Rise: 1, Dial: dial})
 		for i := range 50 { // the order of two timers with the same deadline is random
 			o.Probe(t.Context())
 			if ready, reason := o.Ready(); !ready {

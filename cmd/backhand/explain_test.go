@@ -51,7 +51,7 @@ func TestExplainedLastResort(t *testing.T) {
 }
 
 func TestExplainSaysWhyABannedClientHasNoRoute(t *testing.T) {
-	e := proxy.Explanation{Rules: []proxy.Met{{Key: "ban", Value: "192.0.2.7/32", From: "backhand ban"}}}
+	e := proxy.Explanation{Rules: []proxy.AppliedRule{{Key: "ban", Value: "192.0.2.7/32", From: "backhand ban"}}}
 	if got := routeHeading(e); !strings.Contains(got, "banned") {
 		t.Errorf("the heading %q does not mention the ban", got)
 	}

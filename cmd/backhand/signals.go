@@ -110,4 +110,3 @@ func (s agentSignals) handle(a *agent.Agent, log *slog.Logger) (stop func()) {
 		wg.Wait()
 	}
 }
-

@@ -105,7 +105,7 @@ func (m *Meter) Configure(o MeterOptions, now time.Time) {
 }
 
 // SetFarm gives the meter the farm to compare its origin with. It includes SetPrior. From then on,
-// [Live.Reckon] reads the load of the farm's local member from the meter.
+// [Live.EstimateLoad] reads the load of the farm's local member from the meter.
 func (m *Meter) SetFarm(f *node.Farm) {
 	m.SetPrior(f.Mu)
 	m.health.SetBaseline(f.Mix)

@@ -181,7 +181,7 @@ func TestLocalLoadIsExact(t *testing.T) {
 	m.SetFarm(&node.Farm{Self: &node.Member{Node: new(node.Node), Live: live}})
 	check := func(when string, want float64) {
 		t.Helper()
-		if at, busy, _, _, _ := live.Reckon(3); busy != want || at < node.Nanos(now.Add(time.Hour)) {
+		if at, busy, _, _, _ := live.EstimateLoad(3); busy != want || at < node.Nanos(now.Add(time.Hour)) {
 			t.Errorf("%s: got load %v at %v, want %v that does not age", when, busy, at, want)
 		}
 	}

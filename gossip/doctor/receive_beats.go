@@ -177,7 +177,7 @@ func (s *Source) recordNode(h Heard) {
 }
 
 func newHeard(n *node.Node, from netip.Addr) Heard {
-	h := Heard{ID: n.ID, Name: n.Name, Addr: n.Addr, TLS: n.TLS, Direct: n.Direct, State: n.State, From: from, Key: n.Key}
+	h := Heard{ID: n.ID, Name: n.Name, Addr: n.Addr, TLS: n.TLS, Direct: n.AnnounceOnly, State: n.State, From: from, Key: n.Key}
 	if len(n.Keys) > 0 {
 		h.Keys = slices.Clone(n.Keys)
 	}

@@ -20,7 +20,7 @@ var (
 	})
 	Alone = declare(Kind{
 		Name:            "alone",
-		LogsItself: true,
+		LogsItself:      true,
 		Headline:        "receives no beats",
 		Meaning:         "No beats arrive from any peer, or from members whose agents still answer.",
 		Fix:             "Check the link and firewalls on the gossip port. Run `backhand doctor`.",
@@ -60,11 +60,11 @@ var (
 			"set `gossip.tls = false`.",
 	})
 	Clone = declare(Kind{
-		Name:     "clone",
+		Name:       "clone",
 		LogsItself: true,
-		Headline: "sees a duplicate node id",
-		Meaning:  "Two agents have the same node id, usually because a disk was copied.",
-		Fix:      "Restart the agent on the copy, which then takes a [new id](cluster.md#clones).",
+		Headline:   "sees a duplicate node id",
+		Meaning:    "Two agents have the same node id, usually because a disk was copied.",
+		Fix:        "Restart the agent on the copy, which then takes a [new id](cluster.md#clones).",
 	})
 	Closed = declare(Kind{
 		Name:     "closed",
@@ -169,9 +169,9 @@ var (
 		Fix:     "Free the UDP port, or allow the agent to bind it. See [HTTP/3](http3.md).",
 	})
 	IGMP = declare(Kind{
-		Name:     "igmp",
+		Name:       "igmp",
 		LogsItself: true,
-		Headline: "Multicast does not reach all nodes",
+		Headline:   "Multicast does not reach all nodes",
 		Meaning: "Beats between some nodes arrive only by unicast. The cluster works, but a new " +
 			"node may not find it.",
 		Fix: "Enable an IGMP querier, or open the firewall. See " +
@@ -185,10 +185,10 @@ var (
 		Fix:     "Correct the file. See [cluster keys](../cluster.md#keys).",
 	})
 	Late = declare(Kind{
-		Name:    "late",
+		Name:       "late",
 		LogsItself: true,
-		Meaning: "Beats are sent late because the host is short of CPU.",
-		Fix:     "Reduce the load, or raise the agent's priority.",
+		Meaning:    "Beats are sent late because the host is short of CPU.",
+		Fix:        "Reduce the load, or raise the agent's priority.",
 	})
 	Listen = declare(Kind{
 		Name:       "listen",
@@ -208,11 +208,11 @@ var (
 		Fix:     "Check the name servers in `/etc/resolv.conf`.",
 	})
 	Loopback = declare(Kind{
-		Name:     "loopback",
+		Name:       "loopback",
 		LogsItself: true,
-		Headline: "cannot exchange beats",
-		Meaning:  "The agent does not receive its own multicast or broadcast beats.",
-		Fix:      "Check the host firewall and `gossip.accept`.",
+		Headline:   "cannot exchange beats",
+		Meaning:    "The agent does not receive its own multicast or broadcast beats.",
+		Fix:        "Check the host firewall and `gossip.accept`.",
 	})
 	Map = declare(Kind{
 		Name: "map",
@@ -251,11 +251,11 @@ var (
 		Fix:     "Follow the remedy, and run `backhand doctor --notify`. See [notifications](../monitoring.md#notifications).",
 	})
 	Outage = declare(Kind{
-		Name:     "outage",
+		Name:       "outage",
 		LogsItself: true,
-		Headline: "cannot exchange beats",
-		Meaning:  "Sending or receiving beats fails, for example because the interface is down.",
-		Fix:      "Check the interface and its routes.",
+		Headline:   "cannot exchange beats",
+		Meaning:    "Sending or receiving beats fails, for example because the interface is down.",
+		Fix:        "Check the interface and its routes.",
 	})
 	Overload = declare(Kind{
 		Name: "overload",

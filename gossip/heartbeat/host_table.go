@@ -139,7 +139,7 @@ func (h *host) toNode(s Service) *node.Node {
 	}
 	h.cachedNode = &node.Node{
 		ID: hostID(h.addr), Boot: uint64(h.firstSeen.UnixMilli()), Sequence: h.messageCount, Name: hostName(h.addr, s.Port), Addr: h.addr,
-		Direct: true, Untrusted: true, State: node.Up, Interval: Interval, Services: []node.Service{svc},
+		AnnounceOnly: true, Untrusted: true, State: node.Up, Interval: Interval, Services: []node.Service{svc},
 		Heard: h.lastSeen, From: h.addr.Addr(),
 	}
 	return h.cachedNode

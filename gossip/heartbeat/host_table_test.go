@@ -54,7 +54,7 @@ func TestHostBecomesANode(t *testing.T) {
 	}
 	want := &node.Node{
 		ID: id, Boot: uint64(t0().UnixMilli()), Sequence: 2, Name: "10.58.4.2", Addr: netip.MustParseAddrPort("10.58.4.2:80"),
-		Direct: true, Untrusted: true, State: node.Up, Interval: time.Second, Heard: t0().Add(time.Second), From: addr("10.58.4.2"),
+		AnnounceOnly: true, Untrusted: true, State: node.Up, Interval: time.Second, Heard: t0().Add(time.Second), From: addr("10.58.4.2"),
 		Services: []node.Service{{
 			Farm: "web", Ready: true, Slots: 4, Workers: 80, Busy: 10, InFlight: 10, Average: 10,
 		}},

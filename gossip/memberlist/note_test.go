@@ -43,7 +43,7 @@ func TestNotes(t *testing.T) {
 			Describe: func(time.Time) gossipnode.Node {
 				return gossipnode.Node{Name: fmt.Sprintf("www%d", host), State: gossipnode.Up, Addr: netip.AddrPortFrom(net.addr(host), 80)}
 			},
-			Told: func(from gossipnode.ID, payload []byte, _ time.Time) error {
+			OnNote: func(from gossipnode.ID, payload []byte, _ time.Time) error {
 				a.mu.Lock()
 				defer a.mu.Unlock()
 				a.heard = append(a.heard, fmt.Sprintf("%s by %d", payload, from[0]))
@@ -68,7 +68,7 @@ func TestNotes(t *testing.T) {
 		eventually(t, "all agents know each other", func() bool { return len(a.Nodes(time.Now())) == 2 })
 	}
 	for i, a := range all {
-		if err := a.Tell(fmt.Appendf(nil, "it is %d", i+1)); err != nil {
+		if err := a.SendNote(fmt.Appendf(nil, "it is %d", i+1)); err != nil {
 			t.Fatal(err)
 		}
 	}

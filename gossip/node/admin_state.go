@@ -127,9 +127,9 @@ func (u *Update) OnOff() (off, drain, isSet bool) {
 // SaysState reports whether u sets the on/off or the up/down state.
 func (u *Update) SaysState() bool { return u.Off != nil || u.Drain != nil || u.Down != nil }
 
-// Said is the state of a farm or physical as mirrored between the Athena APIs of two agents. All
+// MirroredState is the state of a farm or physical as mirrored between the Athena APIs of two agents. All
 // times are local: ages are transmitted, so wall clocks are never compared.
-type Said struct {
+type MirroredState struct {
 	Farm    bool // Name refers to a farm, not to a physical
 	Name    string
 	Members []string   // for a farm: its configured physicals, sorted

@@ -60,7 +60,7 @@ type Member struct {
 }
 
 // Answers reports whether the member reports its [Load] with each response, as agents do.
-func (m *Member) Answers() bool { return m.Node != nil && !m.Node.Direct }
+func (m *Member) Answers() bool { return m.Node != nil && !m.Node.AnnounceOnly }
 
 // minSlots is the lower bound of Slots, which is used as a divisor.
 const minSlots = 0.01

@@ -18,10 +18,10 @@ type openRequests struct {
 func (s *Snapshot) countOpenRequests(n *Node, period time.Duration) (open openRequests) {
 	for _, m := range s.hosts[n.ID].members {
 		v, sent := m.Service, m.Live.countSinceBeat()
-		if n.Direct || (v.Arrivals == 0 && v.InFlight == 0) { // requests may bypass the agent
+		if n.AnnounceOnly || (v.Arrivals == 0 && v.InFlight == 0) { // requests may bypass the agent
 			open.working += s.estimateDirectRequests(m, float64(sent.begun), period)
 		}
-		if n.Direct { // only the fronts see visitors leave
+		if n.AnnounceOnly { // only the fronts see visitors leave
 			open.unfinished += float64(sent.givenUp)
 		}
 		open.working += v.Average

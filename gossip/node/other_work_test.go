@@ -97,16 +97,16 @@ func TestOtherWork(t *testing.T) {
 			l.snapshot.Farm("web").Members[0].Live.Start()
 			l.snapshot.Farm("web").Members[0].Live.Start()
 		}, 60, OtherWork{}},
-		{"a job at an announcing agent", HostUse{CPU: 1}, func(_ *hostLab, n *Node) { n.Direct = true }, 2, OtherWork{1, "cpu", ""}},
+		{"a job at an announcing agent", HostUse{CPU: 1}, func(_ *hostLab, n *Node) { n.AnnounceOnly = true }, 2, OtherWork{1, "cpu", ""}},
 		{"busy workers at an announcing agent", HostUse{CPU: 1}, func(_ *hostLab, n *Node) {
-			n.Direct, n.Services[0].Busy = true, 3
+			n.AnnounceOnly, n.Services[0].Busy = true, 3
 		}, 60, OtherWork{}},
 		{"a front's clients at an announcing agent", HostUse{CPU: 1}, func(l *hostLab, n *Node) {
-			n.Direct, l.front.Traffic = true, []Traffic{{Farm: "web", Over: time.Second, Requests: 20}}
+			n.AnnounceOnly, l.front.Traffic = true, []Traffic{{Farm: "web", Over: time.Second, Requests: 20}}
 			l.front.Traffic[0].Waits[WaitBucket(200*time.Millisecond)] = 20
 		}, 60, OtherWork{}},
 		{"an announcing agent behind another load balancer", HostUse{CPU: 1, DiskWait: 1}, func(l *hostLab, n *Node) {
-			n.Direct, l.front.Access = true, nil
+			n.AnnounceOnly, l.front.Access = true, nil
 		}, 60, OtherWork{}},
 		{"a node without metrics", HostUse{}, func(_ *hostLab, n *Node) { n.Stats = Stats{} }, 60, OtherWork{}},
 		{"Apache's heartbeat", HostUse{CPU: 1}, func(_ *hostLab, n *Node) { n.Untrusted = true }, 60, OtherWork{}},
@@ -216,7 +216,7 @@ func TestPhysicalDoesNotCountAsIdle(t *testing.T) {
 func TestRequestsThatOutliveTheirVisitorsAtAnAnnouncingAgent(t *testing.T) {
 	for _, result := range []Result{GaveUp, Completed} {
 		l := newHostLab()
-		l.a.Direct, l.a.Stats.Use.CPU = true, 1
+		l.a.AnnounceOnly, l.a.Stats.Use.CPU = true, 1
 		live := l.snapshot.Farm("web").Members[0].Live
 		for range 2 {
 			live.Start()

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"testing"
 	"time"
-
 )
 
 // testFarm is a farm of static servers to which a test reports results.

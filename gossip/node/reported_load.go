@@ -47,7 +47,7 @@ func (l *Live) startedSinceReport(own int64) float64 {
 	return float64(min(int64(l.chosen.Load()-l.report.chosen.Load()), own))
 }
 
-// Reckon estimates the member's load, busy, from its last report and this agent's requests since,
+// EstimateLoad estimates the member's load, busy, from its last report and this agent's requests since,
 // each of which counts weight times. seconds is the service time of a request (infinite if
 // unknown), and part is 1/Slots. at is as in Heard; if it is 0, the other results are meaningless.
 // Errors and overdue requests are not included: ok is false if there were any since the last
@@ -55,7 +55,7 @@ func (l *Live) startedSinceReport(own int64) float64 {
 //
 // The load of the local origin is exact after [Live.FollowLoad]. It never ages, so at is
 // [math.MaxInt64].
-func (l *Live) Reckon(weight float64) (at int64, busy, seconds, part float64, ok bool) {
+func (l *Live) EstimateLoad(weight float64) (at int64, busy, seconds, part float64, ok bool) {
 	own := l.Active()
 	inFlight, then := unpackFloats(l.report.counts.Load())
 	seconds, part = unpackFloats(l.report.rates.Load())

@@ -3,7 +3,6 @@ package node
 import (
 	"testing"
 	"time"
-
 )
 
 func TestLastHeardReturnsLatestReport(t *testing.T) {
@@ -72,4 +71,3 @@ func TestPredictionsEndWithTheNextBeat(t *testing.T) {
 		t.Error("the zero Live has predicted requests")
 	}
 }
-

@@ -22,8 +22,8 @@ type Others struct {
 
 	Farms map[string]*OtherMembers
 
-	Traffic   map[string]*TrafficSum // by farm
-	Counted   int                    // nodes that contribute to Traffic
+	Traffic map[string]*TrafficSum // by farm
+	Counted int                    // nodes that contribute to Traffic
 }
 
 // OtherMembers aggregates the unlisted members of one farm.

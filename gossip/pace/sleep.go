@@ -3,7 +3,6 @@ package pace
 import (
 	"context"
 	"time"
-
 )
 
 // Sleep waits for d or until ctx is done. It reports whether ctx is still active.
@@ -28,4 +27,3 @@ func UntilTick(period time.Duration) time.Duration {
 	now := time.Now()
 	return now.Truncate(period).Add(period).Sub(now)
 }
-

@@ -163,7 +163,7 @@ func (p *Parser) parseNodeBlock(r *reader, n *node.Node) {
 	n.VersionMax = r.u8()
 	flags := r.u8()
 	n.TLS = flags&tlsBit != 0
-	n.Direct = flags&directBit != 0
+	n.AnnounceOnly = flags&directBit != 0
 	n.ACME = flags&acmeBit != 0
 	n.Counts, n.Deploys = flags&reportsTrafficBit != 0, flags&deploysBit != 0
 	n.DiskFull = flags&diskFullBit != 0

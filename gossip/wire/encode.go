@@ -219,7 +219,7 @@ func appendNode(b []byte, n *node.Node) []byte {
 	b = appendDuration(b, n.SampleAge, time.Millisecond)
 	b = appendDuration(b, n.Interval, time.Millisecond)
 	hasStateReason := (n.By != "" || n.Why != "") && len(n.Name) <= maxNameWithStateReason
-	flags := bitIf(n.TLS, tlsBit) | bitIf(n.Direct, directBit) | bitIf(n.ACME, acmeBit) | bitIf(hasStateReason, stateReasonBit) | bitIf(n.Counts, reportsTrafficBit)
+	flags := bitIf(n.TLS, tlsBit) | bitIf(n.AnnounceOnly, directBit) | bitIf(n.ACME, acmeBit) | bitIf(hasStateReason, stateReasonBit) | bitIf(n.Counts, reportsTrafficBit)
 	flags |= bitIf(n.Deploys, deploysBit) | bitIf(n.DiskFull, diskFullBit) | bitIf(n.Asks, asksBit)
 	b = append(b, byte(n.State), n.VersionMin, n.VersionMax, flags)
 	b = be.AppendUint64(b, n.ConfigHash)

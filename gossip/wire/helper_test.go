@@ -52,7 +52,7 @@ func largestNode() *node.Node {
 	n := sampleNode(farmNames(node.MaxFarms)...)
 	n.Name, n.Zone = strings.Repeat("<script>alert(1)</script>", 11)[:node.MaxName], strings.Repeat("z", node.MaxZone)
 	n.Addr = netip.MustParseAddrPort("[2001:db8::2]:443")
-	n.TLS, n.Direct, n.State = true, true, node.Draining
+	n.TLS, n.AnnounceOnly, n.State = true, true, node.Draining
 	for i := range n.Services {
 		s := &n.Services[i]
 		s.Farm += strings.Repeat("x", node.MaxFarm-len(s.Farm))
@@ -155,7 +155,7 @@ func drawNode(rt *rapid.T) *node.Node {
 		Sequence: rapid.Uint64Max(MaxCounter-1).Draw(rt, "sequence"),
 		Name:     text("name", 0, node.MaxName), Zone: text("zone", 0, node.MaxZone),
 		Addr: netip.AddrPortFrom(addr, rapid.Uint16Min(1).Draw(rt, "port")),
-		TLS:  rapid.Bool().Draw(rt, "tls"), Direct: rapid.Bool().Draw(rt, "direct"),
+		TLS:  rapid.Bool().Draw(rt, "tls"), AnnounceOnly: rapid.Bool().Draw(rt, "direct"),
 		State:      rapid.SampledFrom([]node.State{node.Up, node.Draining, node.Leaving}).Draw(rt, "state"),
 		VersionMin: 1, VersionMax: rapid.Uint8Min(1).Draw(rt, "version"), ConfigHash: rapid.Uint64().Draw(rt, "hash"),
 		Interval:  time.Duration(rapid.IntRange(100, 60000).Draw(rt, "interval")) * time.Millisecond,

@@ -77,4 +77,3 @@ func FuzzChunked(f *testing.F) {
 		checkRequest(t, append([]byte(chunkedHead), in...))
 	})
 }
-

@@ -24,7 +24,7 @@ import (
 // reports them under that name.
 type Route struct {
 	Name   string   // used in metrics, logs and pages; "": see Label
-	Listen []uint16 // ports of the Site's Listeners; none: all
+	Listen []uint16 // ports of Settings.Listeners; none: all
 	Host   []string // names or "*.domain"; none: all. Case, port and trailing dot are ignored
 	Path   string   // prefix, in whole segments: "/app" is not "/apple"; "" is "/"
 	Files  []string // path.Match patterns for any path segment, such as "*.php"; none: all

@@ -30,7 +30,7 @@ type Rules struct {
 	// without the key count by address.
 	RateBy string
 	// RateShared makes Rate count the requests to all agents; see
-	// [backhand/proxy.Handler.SendRates].
+	// [backhand/proxy.Proxy.SendRates].
 	RateShared bool
 	// RateHeaders adds X-RateLimit-Limit, -Remaining and -Reset to responses.
 	RateHeaders bool
@@ -43,12 +43,12 @@ type Rules struct {
 	// sent literally, in place of an error page. The default type is plain text in UTF-8.
 	Body, ContentType string
 
-	MaxBody      int64         // overrides Site.MaxBody, also over a hop; 0: inherit; <0: none
-	ResponseHead time.Duration // overrides Site.ResponseHead likewise; 0: inherit
+	MaxBody      int64         // overrides Settings.MaxBody, also over a hop; 0: inherit; <0: none
+	ResponseHead time.Duration // overrides Settings.ResponseHead likewise; 0: inherit
 	Buffer       Buffering
 
 	// Sticky says whether the farm's sessions apply to the route's requests. nil: as the enclosing
-	// route, or else as the farm; see [backhand/proxy.Site.UnpinnedFarms].
+	// route, or else as the farm; see [backhand/proxy.Settings.UnpinnedFarms].
 	Sticky *bool
 
 	// Hold is how long a request waits while its farm has no usable member, before fallbacks and

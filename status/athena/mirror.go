@@ -17,10 +17,10 @@ import (
 // locally configured entries and one sentence per difference between the two configurations. If an
 // entry is invalid, it applies nothing and returns an error (status 400). by identifies the sender,
 // as in [Engine.Update].
-type Mirror func(by string, said []node.Said) (listed int, differences []string, err error)
+type Mirror func(by string, said []node.MirroredState) (listed int, differences []string, err error)
 
 const (
-	// mirrorDisabledMessage is part of the protocol: Told.addReply matches it across versions.
+	// mirrorDisabledMessage is part of the protocol: MirrorResult.addReply matches it across versions.
 	mirrorDisabledMessage = "mirroring is not enabled"
 	differencePrefix      = "difference: " // starts each line of a text response
 )
@@ -83,22 +83,22 @@ const (
 	maxDifferences         = 1001
 )
 
-// Told is a mirror target's combined response to [Target.Tell].
-type Told struct {
+// MirrorResult is a mirror target's combined response to [Target.Send].
+type MirrorResult struct {
 	Engine      string   // instance ID, which changes on restart; empty if no request succeeded
 	Listed      int      // how many of the sent farms and physicals the target has configured
 	Differences []string // configuration differences; untrusted, but sanitized to one line each
 }
 
-// Tell mirrors the entries to the target, farms first, in as many requests as needed. Each request
+// Send mirrors the entries to the target, farms first, in as many requests as needed. Each request
 // times out after 5 s. After an error the target may have applied some entries, which is harmless.
-// With no entries, Tell only probes the target.
-func (t *Target) Tell(ctx context.Context, entries []node.Said) (result Told, err error) {
+// With no entries, Send only probes the target.
+func (t *Target) Send(ctx context.Context, entries []node.MirroredState) (result MirrorResult, err error) {
 	if len(entries) == 0 {
 		return result, t.postMirrorBody(ctx, false, []byte("[]"), &result)
 	}
 	for _, farms := range []bool{true, false} {
-		var batch []node.Said
+		var batch []node.MirroredState
 		for i := range entries {
 			if entries[i].Farm == farms {
 				batch = append(batch, entries[i])
@@ -120,7 +120,7 @@ func (t *Target) Tell(ctx context.Context, entries []node.Said) (result Told, er
 }
 
 // postMirrorBody sends one body and merges the response into result.
-func (t *Target) postMirrorBody(ctx context.Context, farms bool, body []byte, result *Told) error {
+func (t *Target) postMirrorBody(ctx context.Context, farms bool, body []byte, result *MirrorResult) error {
 	ctx, cancel := context.WithTimeout(ctx, mirrorTimeout)
 	defer cancel()
 	path := "mirror/phys"
@@ -135,7 +135,7 @@ func (t *Target) postMirrorBody(ctx context.Context, farms bool, body []byte, re
 }
 
 // addReply validates a response and merges it into t.
-func (t *Told) addReply(r Reply) error {
+func (t *MirrorResult) addReply(r Reply) error {
 	const checkURL = "check that the URL includes the API's path, as in http://10.58.4.2:4446/athena"
 	var reply mirrorResponse
 	err := json.Unmarshal(r.Body, &reply)

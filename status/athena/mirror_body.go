@@ -45,7 +45,7 @@ const (
 // encodeMirrorBody encodes the longest prefix of all that fits in one body and has only farms or
 // only physicals. It returns the number of entries encoded, which is at least 1 unless all is
 // empty.
-func encodeMirrorBody(all []node.Said, now time.Time) (body []byte, n int, err error) {
+func encodeMirrorBody(all []node.MirroredState, now time.Time) (body []byte, n int, err error) {
 	body = append(body, '[')
 	for ; n < min(len(all), maxRequests) && all[n].Farm == all[0].Farm; n++ {
 		one, err := json.Marshal(newMirrorEntryJSON(&all[n], now))
@@ -63,7 +63,7 @@ func encodeMirrorBody(all []node.Said, now time.Time) (body []byte, n int, err e
 	return append(body, ']'), n, nil
 }
 
-func newMirrorEntryJSON(v *node.Said, now time.Time) *mirrorEntryJSON {
+func newMirrorEntryJSON(v *node.MirroredState, now time.Time) *mirrorEntryJSON {
 	w := &mirrorEntryJSON{Name: v.Name, Members: v.Members, OnOff: newStateJSON(v.OnOff, now), UpDown: newStateJSON(v.UpDown, now)}
 	if !v.Updated.IsZero() {
 		w.Age = new(ageSeconds(v.Updated, now))
@@ -87,7 +87,7 @@ func ageSeconds(at, now time.Time) float64 {
 }
 
 // parseMirrorBody parses a body. Ages in it are relative to now.
-func parseMirrorBody(body []byte, farms bool, now time.Time) (all []node.Said, err error) {
+func parseMirrorBody(body []byte, farms bool, now time.Time) (all []node.MirroredState, err error) {
 	dec := json.NewDecoder(bytes.NewReader(body))
 	if t, err := dec.Token(); err != nil || t != json.Delim('[') {
 		return nil, bodySyntaxError(body, 0, "expected a JSON list of objects")
@@ -138,8 +138,8 @@ func describeJSONError(err error) string {
 }
 
 // decode validates the entry's syntax and converts it. The engine validates versions and states.
-func (w *mirrorEntryJSON) decode(farms bool, now time.Time) (v node.Said, err error) {
-	v = node.Said{Farm: farms, Name: w.Name, Members: w.Members}
+func (w *mirrorEntryJSON) decode(farms bool, now time.Time) (v node.MirroredState, err error) {
+	v = node.MirroredState{Farm: farms, Name: w.Name, Members: w.Members}
 	if err := checkName(w.Name); err != nil {
 		return v, err
 	}

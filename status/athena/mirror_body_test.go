@@ -13,9 +13,9 @@ import (
 	"backhand/gossip/text/human"
 )
 
-// drawSaid returns a random node.Said, the state of a farm or static server that one agent mirrors
+// drawSaid returns a random node.MirroredState, the state of a farm or static server that one agent mirrors
 // to another. All its times are whole milliseconds.
-func drawSaid(rt *rapid.T, farm bool) node.Said {
+func drawSaid(rt *rapid.T, farm bool) node.MirroredState {
 	name := rapid.StringMatching(`[a-zA-Z0-9._-]{1,32}`)
 	at := rapid.Map(rapid.Int64Range(0, int64(maxMirrorAge/time.Millisecond)), func(ms int64) time.Time {
 		return fixedNow().Add(-time.Duration(ms) * time.Millisecond)
@@ -32,7 +32,7 @@ func drawSaid(rt *rapid.T, farm bool) node.Said {
 		copy(v.Node[:], rapid.SliceOfN(rapid.Byte(), len(v.Node), len(v.Node)).Draw(rt, "node"))
 		return v
 	}
-	v := node.Said{Farm: farm, Name: name.Draw(rt, "name"), OnOff: state(), UpDown: state()}
+	v := node.MirroredState{Farm: farm, Name: name.Draw(rt, "name"), OnOff: state(), UpDown: state()}
 	if farm {
 		if rapid.Bool().Draw(rt, "compare") {
 			v.Members = append([]string{}, rapid.SliceOfN(name, 0, 5).Draw(rt, "members")...)
@@ -52,7 +52,7 @@ func TestMirrorBodyRoundTrip(t *testing.T) {
 	near := cmp.Comparer(func(a, b time.Time) bool { return a.Sub(b).Abs() <= time.Microsecond })
 	rapid.Check(t, func(rt *rapid.T) {
 		farms := rapid.Bool().Draw(rt, "farms")
-		var want []node.Said
+		var want []node.MirroredState
 		for range rapid.IntRange(1, 5).Draw(rt, "how many") {
 			want = append(want, drawSaid(rt, farms))
 		}
@@ -71,15 +71,15 @@ func TestMirrorBodyRoundTrip(t *testing.T) {
 }
 
 func TestMirrorBodiesFitLimits(t *testing.T) {
-	var all []node.Said
+	var all []node.MirroredState
 	for range 900 {
-		v := node.Said{Name: "app01"}
+		v := node.MirroredState{Name: "app01"}
 		for range node.MaxStats {
 			v.Stats = append(v.Stats, node.Stat{Name: strings.Repeat("a", 32), Value: 1.0 / 3, At: fixedNow()})
 		}
 		all = append(all, v)
 	}
-	all = append(all, node.Said{Farm: true, Name: "reports"})
+	all = append(all, node.MirroredState{Farm: true, Name: "reports"})
 	bodies := 0
 	for left := all; len(left) > 0; {
 		body, n, err := encodeMirrorBody(left, fixedNow())
@@ -125,7 +125,7 @@ func FuzzMirror(f *testing.F) {
 	})
 }
 
-func checkBounds(t *testing.T, v *node.Said, farms bool) {
+func checkBounds(t *testing.T, v *node.MirroredState, farms bool) {
 	t.Helper()
 	if v.Farm != farms || checkName(v.Name) != nil || v.Updated.After(fixedNow()) || len(v.Stats) > node.MaxStats ||
 		(farms && v.Stats != nil) || (!farms && v.Members != nil) {

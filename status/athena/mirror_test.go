@@ -21,14 +21,14 @@ import (
 
 // mirrorSink records the entries that the handler passes to Config.Mirror.
 type mirrorSink struct {
-	entries     []node.Said
+	entries     []node.MirroredState
 	listed      int
 	differences []string
 	err         error
 	by          string // sender of the last request
 }
 
-func (k *mirrorSink) receive(by string, said []node.Said) (int, []string, error) {
+func (k *mirrorSink) receive(by string, said []node.MirroredState) (int, []string, error) {
 	k.by = by
 	if k.err != nil {
 		return 0, nil, k.err
@@ -68,7 +68,7 @@ func TestMirrorPassesEntriesToEngine(t *testing.T) {
 	checkResponse(t, send(h, "POST", "/athena/mirror/phys", jsonContentType, mirroredServerJSON), 200, "")
 	checkResponse(t, send(h, "POST", "/athena/mirror/farm", jsonContentType+"; charset=utf-8", mirroredFarmJSON), 200, "")
 	id, _ := node.ParseID(sampleID)
-	want := []node.Said{
+	want := []node.MirroredState{
 		{
 			Name: "app01", Updated: fixedNow().Add(-1500 * time.Millisecond),
 			Stats: []node.Stat{{Name: "load1", Value: 0.4, At: fixedNow().Add(-2 * time.Second)}},
@@ -209,11 +209,11 @@ func startTarget(t *testing.T, h http.Handler) (*Target, *[]*http.Request) {
 func TestTargetTell(t *testing.T) {
 	k := &mirrorSink{listed: 2, differences: []string{"one"}}
 	to, sent := startTarget(t, New(Config{Engine: newFakeEngine(), Mirror: k.receive}))
-	var said []node.Said
+	var said []node.MirroredState
 	for range 1500 {
-		said = append(said, node.Said{Name: "app01"}, node.Said{Farm: true, Name: "reports", Members: []string{"app01"}})
+		said = append(said, node.MirroredState{Name: "app01"}, node.MirroredState{Farm: true, Name: "reports", Members: []string{"app01"}})
 	}
-	told, err := to.Tell(t.Context(), said)
+	told, err := to.Send(t.Context(), said)
 	if err != nil || told.Listed != 8 || len(told.Differences) != 4 || told.Engine == "" {
 		t.Errorf("got %+v, %v; want 8 listed and 4 differences", told, err)
 	}
@@ -251,7 +251,7 @@ func TestTargetTellErrors(t *testing.T) {
 		"hostile error text":          {reply(400, `{"error":"\u001b[2J`+strings.Repeat("x", 10000)+`"}`), "status 400: \ufffd[2Jxxx"},
 	} {
 		to, _ := startTarget(t, tt.h)
-		_, err := to.Tell(t.Context(), []node.Said{{Name: "app01"}})
+		_, err := to.Send(t.Context(), []node.MirroredState{{Name: "app01"}})
 		if err == nil || !strings.Contains(err.Error(), tt.want) || len(err.Error()) > 400 {
 			t.Errorf("%s: %v, want %q", what, err, tt.want)
 		}
@@ -259,7 +259,7 @@ func TestTargetTellErrors(t *testing.T) {
 	to, _ := startTarget(t, off)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := to.Tell(ctx, []node.Said{{Name: "app01"}}); !errors.Is(err, context.Canceled) || strings.Contains(err.Error(), "Post") {
+	if _, err := to.Send(ctx, []node.MirroredState{{Name: "app01"}}); !errors.Is(err, context.Canceled) || strings.Contains(err.Error(), "Post") {
 		t.Errorf("canceled: got %v, want a plain context.Canceled", err)
 	}
 }
@@ -269,7 +269,7 @@ func TestTargetTellErrors(t *testing.T) {
 // of these and must truncate each one.
 func TestTargetResponsesAreBounded(t *testing.T) {
 	many := `{"engine":"x","listed":1,"differences":[` + strings.TrimSuffix(strings.Repeat(`"`+strings.Repeat("d", 300)+`",`, 3000), ",") + `]}`
-	var told Told
+	var told MirrorResult
 	for range 3 {
 		if err := told.addReply(newReply(200, mediaTypeJSON, []byte(many))); err != nil {
 			t.Fatal(err)
@@ -287,7 +287,7 @@ func FuzzReply(f *testing.F) {
 	f.Add(403, []byte(`{"error":"mirroring is not enabled"}`))
 	f.Add(502, []byte("<html>bad gateway</html>"))
 	f.Fuzz(func(t *testing.T, status int, text []byte) {
-		var told Told
+		var told MirrorResult
 		err := told.addReply(newReply(status, mediaTypeJSON, text))
 		if (err == nil) != (status == 200 && told.Engine != "") {
 			t.Fatalf("status %d: got error %v with %+v", status, err, told)

@@ -14,9 +14,9 @@ type Handover struct {
 
 // interruptedOrder is an order that was in progress at a handover.
 type interruptedOrder struct {
-	Name      string       `json:"name"`
-	Directory string       `json:"directory"`
-	Replaces  certVersion  `json:"replaces"`
+	Name      string      `json:"name"`
+	Directory string      `json:"directory"`
+	Replaces  certVersion `json:"replaces"`
 }
 
 // HandOver stops ordering and writing to the store, and returns the state for [Manager.TakeOver].

@@ -57,7 +57,7 @@ func (ss *Servers) Prepare(_, cfg *config.Config) (component.Change, error) {
 		Tokens: apiTokens(cfg),
 	}
 	if cfg.Athena.Mirrored {
-		conf.Mirror = func(by string, updates []node.Said) (int, []string, error) {
+		conf.Mirror = func(by string, updates []node.MirroredState) (int, []string, error) {
 			return ss.Engine.agent.Store.Mirror(by, updates, time.Now())
 		}
 	}

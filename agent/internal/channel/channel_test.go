@@ -130,7 +130,7 @@ func TestRejectedCallsAreNotExecuted(t *testing.T) {
 		{"from another address", func(p *agentPair) { p.from.Addr = netip.MustParseAddrPort("127.0.0.2:80") }, "came from 127.0.0.1"},
 		{"a message type that is not allowed", func(p *agentPair) { p.kind = "other" }, "its file does not allow it"},
 		{"an unknown message type", func(p *agentPair) { p.kind = "later" }, `does not support message type "later"`},
-		{"sent to a web server", func(p *agentPair) { p.to.Direct = true }, "only announces"},
+		{"sent to a web server", func(p *agentPair) { p.to.AnnounceOnly = true }, "only announces"},
 		{"too long", func(p *agentPair) { p.editRequest = func([]byte) []byte { return make([]byte, maxMessageBytes+1) } }, "too large"},
 		{"a flipped bit", func(p *agentPair) { p.editRequest = func(b []byte) []byte { b[9] ^= 1; return b } }, "different keys"},
 		{"too many concurrent calls", func(p *agentPair) { p.callee.slots = nil }, "too many messages"},

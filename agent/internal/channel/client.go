@@ -36,7 +36,7 @@ func (c *Channel) Call(ctx context.Context, to *node.Node, kind string, in, out 
 	switch {
 	case key == nil:
 		return ErrNoKeys
-	case to.Direct || to.Untrusted:
+	case to.AnnounceOnly || to.Untrusted:
 		return errors.New("the node only announces itself, so no agent listens on its address")
 	}
 	body, err := json.Marshal(in)

@@ -43,7 +43,7 @@ func IsLive(n *node.Node, now time.Time) bool {
 }
 
 // IsCallable reports whether an agent listens on the node's address.
-func IsCallable(n *node.Node) bool { return !n.Direct && !n.Untrusted }
+func IsCallable(n *node.Node) bool { return !n.AnnounceOnly && !n.Untrusted }
 
 // MayBeLoadBalancer reports whether a node serves no farm itself, or passes requests to others.
 func MayBeLoadBalancer(n *node.Node) bool {

@@ -73,7 +73,7 @@ func (ts *Tables) Open(name string, cfg replicated.Config) *replicated.Table {
 // OpenShared is like Open, and also serves the table to other agents.
 func (ts *Tables) OpenShared(name string, cfg replicated.Config) *SharedTable {
 	t := &SharedTable{tables: ts, name: name}
-	cfg.Call, cfg.Tell = t.callPeer, func(note []byte) {
+	cfg.Call, cfg.SendNote = t.callPeer, func(note []byte) {
 		if ts.Peers.Channel.Enabled() {
 			_ = ts.Broadcast(note) // gossip reports send errors as a finding
 		}

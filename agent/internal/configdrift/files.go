@@ -121,7 +121,7 @@ func describeRole(n *node.Node) string {
 	if farms == nil {
 		role = "serve no farm"
 	}
-	if n.Direct {
+	if n.AnnounceOnly {
 		role = "only announce and " + role
 	}
 	return role

@@ -35,7 +35,7 @@ const (
 // limit, so the agent must have the process to itself.
 type Limiter struct {
 	component.Base
-	Handler  func() *proxy.Handler
+	Handler  func() *proxy.Proxy
 	Self     func() *node.Node // nil before the first sample
 	Sampler  sampler.Sampler
 	Problems *component.Problems

@@ -31,7 +31,7 @@ type Keeper struct {
 	component.Base
 	Dir     *statedir.Dir
 	Log     *slog.Logger
-	Handler func() *proxy.Handler
+	Handler func() *proxy.Proxy
 
 	handedMark string // from the old process of an upgrade
 	restored   chan struct{}

@@ -148,7 +148,7 @@ func newDeployPeer(n *node.Node, farms []string, now time.Time) rollout.Peer {
 			Left: n.State == node.Leaving,
 		},
 		Beat: rollout.ParseBeat(n.Deployment), Heard: n.Heard, Silent: n.IsSilent(now),
-		Proxies: !n.Direct, Drained: n.State != node.Up,
+		Proxies: !n.AnnounceOnly, Drained: n.State != node.Up,
 		IsDown: slices.ContainsFunc(n.Services, func(s node.Service) bool { return !s.Ready }),
 	}
 	p.Rebooting = p.Beat.Rebooting

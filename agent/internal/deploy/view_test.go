@@ -13,7 +13,7 @@ import (
 func TestFinishingIsAcknowledgedAfterTheLastRequest(t *testing.T) {
 	now := time.Now()
 	nodes := []*node.Node{{
-		ID: node.NewID(), State: node.Draining, Direct: true, Heard: now, Interval: time.Second,
+		ID: node.NewID(), State: node.Draining, AnnounceOnly: true, Heard: now, Interval: time.Second,
 		Services:   []node.Service{{Farm: "web"}},
 		Deployment: rollout.NewBeat([]rollout.Deployment{{Step: rollout.Finishing, Token: 7}}, false).Encode(),
 	}}

@@ -29,11 +29,11 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/farm"
+	"backhand/agent/healthcheck"
 	"backhand/agent/internal/clienttls"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/dnscache"
 	"backhand/agent/internal/dnsmembers"
-	"backhand/agent/healthcheck"
 	"backhand/gossip/node"
 )
 
@@ -126,7 +126,7 @@ func (cs *Checker) Prepare(old, cfg *config.Config) (component.Change, error) {
 func newMonitoredMember(
 	f *config.Farm, p config.Physical, siteName string, hide func(string) string, cache *dnscache.Cache, wrap DialWrapper,
 ) *monitoredMember {
-	check, reach := f.Check, f.Reach
+	check, reach := f.Check, f.Conns
 	m := &monitoredMember{url: p.URL, roots: reach.Identity.Roots, key: healthCheckKey{
 		farm: f.Name, name: p.Name, url: p.URL.String(), serverName: reach.Identity.ServerName, check: check,
 		sendProxy: reach.SendProxy, clientCert: clienttls.CertificateKey(reach.Identity),
@@ -138,7 +138,7 @@ func newMonitoredMember(
 	}
 	timeout := cmp.Or(check.Timeout, min(max(check.Interval, minCheckTimeout), maxCheckTimeout))
 	m.newOrigin = func(addr string) (*healthcheck.Origin, error) {
-		cfg := healthcheck.OriginConfig{
+		cfg := healthcheck.Config{
 			Farm: m.key.farm, URL: m.url, Check: check.Path, TLS: healthCheckTLSConfig(reach.Identity, m.url),
 			Dial: Dialer(reach, m.url, cache), Timeout: timeout, FallbackHost: m.key.fallbackHost,
 			Fall: check.Fall, Rise: check.Rise, Good: check.Status.Has, Host: check.Host, Hide: newPathRedactor(hide),
@@ -153,7 +153,7 @@ func newMonitoredMember(
 		if wrap != nil {
 			cfg.Dial = wrap(cfg.Dial)
 		}
-		return healthcheck.NewOrigin(cfg)
+		return healthcheck.New(cfg)
 	}
 	return m
 }

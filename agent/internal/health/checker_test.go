@@ -18,9 +18,9 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/farm"
+	"backhand/agent/healthcheck"
 	"backhand/agent/internal/component/componenttest"
 	"backhand/agent/internal/dnscache"
-	"backhand/agent/healthcheck"
 	"backhand/gossip/node"
 )
 
@@ -56,7 +56,7 @@ func TestChecksOfServersWithSeveralSites(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		o, err := healthcheck.NewOrigin(healthcheck.OriginConfig{URL: u, TLS: healthCheckTLSConfig(row.id, u), Timeout: 10 * time.Second})
+		o, err := healthcheck.New(healthcheck.Config{URL: u, TLS: healthCheckTLSConfig(row.id, u), Timeout: 10 * time.Second})
 		if err != nil {
 			t.Fatal(err)
 		}

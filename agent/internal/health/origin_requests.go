@@ -30,10 +30,10 @@ func (s *Origin) CheckApplication(ctx context.Context, timeout time.Duration) (p
 	return s.probe(ctx, check)
 }
 
-func (s *Origin) probe(ctx context.Context, check healthcheck.OriginConfig) (problem string, status int) {
+func (s *Origin) probe(ctx context.Context, check healthcheck.Config) (problem string, status int) {
 	check.Schedule = s.checks.schedule(s.site, check.Timeout)
 	check.OnResponse = func(res *http.Response) { status = res.StatusCode }
-	origin, err := healthcheck.NewOrigin(check)
+	origin, err := healthcheck.New(check)
 	if err != nil {
 		return err.Error(), 0
 	}

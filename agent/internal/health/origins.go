@@ -20,10 +20,10 @@ import (
 	"github.com/pires/go-proxyproto"
 
 	"backhand/agent/config"
+	"backhand/agent/healthcheck"
 	"backhand/agent/internal/component"
 	"backhand/agent/internal/dnscache"
 	"backhand/agent/internal/upgrade"
-	"backhand/agent/healthcheck"
 	"backhand/gossip/admit"
 	"backhand/gossip/node"
 )
@@ -88,7 +88,7 @@ func (o *Origins) Prepare(old, cfg *config.Config) (component.Change, error) {
 		for _, s := range next {
 			s.Meter.Configure(admit.MeterOptions{
 				Slots: s.Config.Capacity, Learn: s.Config.LearnCapacity,
-				Protect: s.Config.OverloadProtection, Connections: s.Config.Reach.Connections,
+				Protect: s.Config.OverloadProtection, Connections: s.Config.Conns.Connections,
 			}, time.Now())
 			if old == nil {
 				s.Meter.Restore(o.inherited[s.Config.Farm])
@@ -127,9 +127,9 @@ type Origin struct {
 	homePageAt   atomic.Pointer[time.Time]
 	homePage     atomic.Pointer[PageResult]
 
-	site          string              // the first of listCheckedHosts
-	check         healthcheck.OriginConfig // for Check
-	pageCheck     healthcheck.OriginConfig // on the origin's own port, without a path
+	site          string             // the first of listCheckedHosts
+	check         healthcheck.Config // for Check
+	pageCheck     healthcheck.Config // on the origin's own port, without a path
 	checks, pages slot
 	endSlots      context.CancelFunc // nil until the origin is committed
 }
@@ -191,7 +191,7 @@ func newLocalOrigins(
 			check.OnResponse = s.recordHomePage
 		}
 		var err error
-		s.Health, err = healthcheck.NewOrigin(check)
+		s.Health, err = healthcheck.New(check)
 		if err != nil {
 			return nil, fmt.Errorf("origin of farm %q: %w", c.Farm, err)
 		}
@@ -211,10 +211,10 @@ func passesCheck(status int) bool {
 }
 
 // OriginConfig returns the settings for the health checks of one [[serve]].
-func OriginConfig(cfg *config.Config, c config.Serve, cache *dnscache.Cache, wrap DialWrapper) healthcheck.OriginConfig {
-	check := healthcheck.OriginConfig{
+func OriginConfig(cfg *config.Config, c config.Serve, cache *dnscache.Cache, wrap DialWrapper) healthcheck.Config {
+	check := healthcheck.Config{
 		Farm: c.Farm, URL: withCheckPort(c.Origin, c.CheckPort), Check: c.Check, Host: c.CheckHost, StatusURL: c.StatusURL,
-		TLS: healthCheckTLSConfig(c.Reach.Identity, c.Origin), Dial: wrap(Dialer(c.Reach, c.Origin, cache)),
+		TLS: healthCheckTLSConfig(c.Conns.Identity, c.Origin), Dial: wrap(Dialer(c.Conns, c.Origin, cache)),
 		Timeout: c.CheckTimeout, Hide: newPathRedactor(cfg.Hide),
 	}
 	if c.Check != "" && c.CheckHost == "" {
@@ -237,15 +237,15 @@ func newPathRedactor(hide func(string) string) func(string) string {
 
 // equalServeConfig reports whether a and b are equal, including their CA certificates.
 func equalServeConfig(a, b config.Serve) bool {
-	sameRoots := a.Reach.Identity.Roots.Equal(b.Reach.Identity.Roots)
-	a.Reach.Identity.Roots, b.Reach.Identity.Roots = nil, nil
+	sameRoots := a.Conns.Identity.Roots.Equal(b.Conns.Identity.Roots)
+	a.Conns.Identity.Roots, b.Conns.Identity.Roots = nil, nil
 	return sameRoots && reflect.DeepEqual(a, b)
 }
 
 // Dialer returns the dial function for health checks. If the server expects the PROXY
 // protocol, it sends a version 2 LOCAL header. Version 1 has only UNKNOWN for this, which Apache
 // rejects, so there the header names the agent as the client.
-func Dialer(r config.Reach, server *url.URL, cache *dnscache.Cache) dnscache.NetDial {
+func Dialer(r config.ConnSettings, server *url.URL, cache *dnscache.Cache) dnscache.NetDial {
 	dial := cache.WrapDialer(new(net.Dialer))
 	if r.SendProxy == 0 {
 		return dial

@@ -29,12 +29,12 @@ func TestCheckOfAnOriginBehindTheProxyProtocol(t *testing.T) {
 		{2, false, "", "a status page elsewhere"},
 		{0, true, "", "without send_proxy"},
 	} {
-		serve.Reach.SendProxy = row.version
+		serve.Conns.SendProxy = row.version
 		ln := other
 		if row.atOrigin {
 			ln = origin
 		}
-		conn, err := Dialer(serve.Reach, serve.Origin, noDNS)(t.Context(), "tcp", ln.Addr().String())
+		conn, err := Dialer(serve.Conns, serve.Origin, noDNS)(t.Context(), "tcp", ln.Addr().String())
 		if err != nil {
 			t.Fatal(err)
 		}

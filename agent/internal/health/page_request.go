@@ -93,7 +93,7 @@ func (s *Origin) RequestPages(ctx context.Context, pages []Page) iter.Seq[PageRe
 }
 
 // TryPages requests pages that have no past from an origin without an agent, and interprets them.
-func TryPages(ctx context.Context, origin healthcheck.OriginConfig, targets []string) (all []PageResult) {
+func TryPages(ctx context.Context, origin healthcheck.Config, targets []string) (all []PageResult) {
 	s := &Origin{Config: config.Serve{Origin: origin.URL}, pageCheck: origin}
 	for _, target := range targets {
 		p := Page{Host: origin.Host, Target: target}
@@ -193,7 +193,7 @@ func (s *Origin) get(ctx context.Context, host, target string, limit int64) (res
 			body, _ = io.ReadAll(io.LimitReader(res.Body, limit))
 		}
 	}
-	origin, err := healthcheck.NewOrigin(check)
+	origin, err := healthcheck.New(check)
 	if err != nil {
 		return res, nil, "closed"
 	}

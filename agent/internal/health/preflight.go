@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"backhand/agent/config"
+	"backhand/agent/healthcheck"
 	"backhand/agent/internal/dnscache"
 	"backhand/agent/internal/dnsmembers"
-	"backhand/agent/healthcheck"
 	"backhand/gossip/node"
 )
 
@@ -48,7 +48,7 @@ func TryChanges(ctx context.Context, old, cfg *config.Config, cache *dnscache.Ca
 	}
 	originCheck := func(cfg *config.Config, s config.Serve) preflightChecks {
 		s.StatusURL, s.CheckTimeout = nil, min(s.CheckTimeout, maxCheckTimeout)
-		return preflightChecks{func() (*healthcheck.Origin, error) { return healthcheck.NewOrigin(OriginConfig(cfg, s, cache, wrap)) }}
+		return preflightChecks{func() (*healthcheck.Origin, error) { return healthcheck.New(OriginConfig(cfg, s, cache, wrap)) }}
 	}
 	for i, s := range cfg.Serve {
 		j := slices.IndexFunc(old.Serve, func(o config.Serve) bool { return o.Farm == s.Farm })
@@ -87,7 +87,7 @@ func TryChanges(ctx context.Context, old, cfg *config.Config, cache *dnscache.Ca
 func checkSettings(s config.Serve) config.Serve {
 	return config.Serve{
 		Origin: s.Origin, Check: s.Check, CheckHost: s.CheckHost, CheckPort: s.CheckPort,
-		CheckTimeout: s.CheckTimeout, Reach: s.Reach,
+		CheckTimeout: s.CheckTimeout, Conns: s.Conns,
 	}
 }
 
@@ -97,7 +97,7 @@ func keepsMembers(old, f *config.Farm) bool {
 	for _, p := range f.Member {
 		urls[p.URL.String()] = true
 	}
-	return old.Check == f.Check && equalServeConfig(config.Serve{Reach: old.Reach}, config.Serve{Reach: f.Reach}) &&
+	return old.Check == f.Check && equalServeConfig(config.Serve{Conns: old.Conns}, config.Serve{Conns: f.Conns}) &&
 		!slices.ContainsFunc(old.Member, func(p config.Physical) bool { return !urls[p.URL.String()] })
 }
 

@@ -127,7 +127,7 @@ func (s *slot) noteServed(host string) {
 	}
 }
 
-// schedule returns the function for [origin.OriginConfig.Schedule]. A check waits for the slot as
+// schedule returns the function for [healthcheck.Config.Schedule]. A check waits for the slot as
 // long as for its response.
 func (s *slot) schedule(site string, timeout time.Duration) func(context.Context, func() net.Conn) bool {
 	return func(ctx context.Context, check func() net.Conn) (hasRun bool) {

@@ -142,7 +142,7 @@ func (c *AgentCheck) RecordLoad(n *node.Node, other node.OtherWork, now time.Tim
 		if s == nil || svc.Farm != farm || !svc.Ready {
 			continue // the load of a failed origin is meaningless
 		}
-		if free, known := s.spareFraction(svc, n.Direct); known {
+		if free, known := s.spareFraction(svc, n.AnnounceOnly); known {
 			c.spare.record(farm, max(0, free-other.Share), now)
 		}
 	}

@@ -15,7 +15,7 @@ import (
 
 func TestWorkers(t *testing.T) {
 	now := time.Unix(1, 0)
-	health, err := healthcheck.NewOrigin(healthcheck.OriginConfig{Farm: "web", URL: &url.URL{Scheme: "http", Host: "127.0.0.1:1"}})
+	health, err := healthcheck.New(healthcheck.Config{Farm: "web", URL: &url.URL{Scheme: "http", Host: "127.0.0.1:1"}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -62,7 +62,7 @@ func TestSpareCapacityFromStatusPage(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		health, err := healthcheck.NewOrigin(healthcheck.OriginConfig{Farm: "web", URL: u, StatusURL: u})
+		health, err := healthcheck.New(healthcheck.Config{Farm: "web", URL: u, StatusURL: u})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -33,7 +33,7 @@ const (
 
 // updateSender sends state to a mirror target. It is implemented by athena.Target.
 type updateSender interface {
-	Tell(ctx context.Context, said []node.Said) (athena.Told, error)
+	Send(ctx context.Context, said []node.MirroredState) (athena.MirrorResult, error)
 }
 
 // mirror replicates pushed state to one target: first all of it, then the changes.
@@ -100,11 +100,11 @@ func (m *mirror) syncOnce(ctx context.Context) (delay time.Duration) {
 		m.sentUpTo = 0
 		m.closeIdleConns() // redial, in case the target's address has changed
 	}
-	updates, next := m.store.Said(m.sentUpTo)
+	updates, next := m.store.Changes(m.sentUpTo)
 	if len(updates) == 0 && time.Since(m.lastSuccess) < idlePollInterval {
 		return m.conf.Every
 	}
-	result, err := m.target.Tell(ctx, updates)
+	result, err := m.target.Send(ctx, updates)
 	now := time.Now()
 	if ctx.Err() != nil {
 		return 0
@@ -178,7 +178,7 @@ func (m *mirror) recordFailure(err error) {
 
 // recordSuccess records the target's response. Only a full sync reveals all configuration
 // differences, so a new difference triggers one.
-func (m *mirror) recordSuccess(result *athena.Told, full bool, now time.Time) {
+func (m *mirror) recordSuccess(result *athena.MirrorResult, full bool, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.status.lastSuccess, m.status.err = now, nil

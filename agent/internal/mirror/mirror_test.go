@@ -23,11 +23,11 @@ type fakeTarget struct {
 	mu      sync.Mutex
 	updates []string // the names in each update
 	polls   int      // the number of idle polls
-	reply   athena.Told
+	reply   athena.MirrorResult
 	err     error
 }
 
-func (h *fakeTarget) Tell(_ context.Context, said []node.Said) (athena.Told, error) {
+func (h *fakeTarget) Send(_ context.Context, said []node.MirroredState) (athena.MirrorResult, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if len(said) == 0 {
@@ -52,7 +52,7 @@ func (h *fakeTarget) takeUpdates() string {
 	return all
 }
 
-func (h *fakeTarget) setReply(reply athena.Told, err error) {
+func (h *fakeTarget) setReply(reply athena.MirrorResult, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.reply, h.err = reply, err
@@ -68,7 +68,7 @@ func startMirror(t *testing.T) (*mirror, *fakeTarget, *componenttest.Buffer) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	h := &fakeTarget{reply: athena.Told{Engine: "first"}}
+	h := &fakeTarget{reply: athena.MirrorResult{Engine: "first"}}
 	m := &mirror{
 		conf: config.Mirror{To: &url.URL{Scheme: "http", Host: "standby"}, Every: 2 * time.Second}, target: h, closeIdleConns: func() {},
 		store: store, log: slog.New(slog.NewTextHandler(log, nil)),
@@ -138,7 +138,7 @@ func TestMirrorToleratesTargetOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, h, log := startMirror(t)
 		_ = h.takeUpdates()
-		h.setReply(athena.Told{}, errors.New("connection refused"))
+		h.setReply(athena.MirrorResult{}, errors.New("connection refused"))
 		m.push(t, "app01")
 		time.Sleep(5 * time.Minute)
 		times := strings.Split(h.takeUpdates(), " | ")
@@ -148,10 +148,10 @@ func TestMirrorToleratesTargetOutage(t *testing.T) {
 		if s := m.state(); s.err == nil || s.failures != uint64(len(times)) {
 			t.Errorf("got %d failures and error %v, want one failure per attempt", s.failures, s.err)
 		}
-		h.setReply(athena.Told{}, errors.New("403: mirroring is not enabled"))
+		h.setReply(athena.MirrorResult{}, errors.New("403: mirroring is not enabled"))
 		time.Sleep(2 * time.Minute)
 		_ = h.takeUpdates()
-		h.setReply(athena.Told{Engine: "first"}, nil)
+		h.setReply(athena.MirrorResult{Engine: "first"}, nil)
 		time.Sleep(10 * time.Second)
 		if got := h.takeUpdates(); got != allNames {
 			t.Errorf("after the outage: got %q, want the full state", got)
@@ -172,7 +172,7 @@ func TestFirstErrorDoesNotHideTheNext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, target, log := startMirror(t)
 		for _, text := range []string{"handshake timeout", "unknown authority", "connection reset"} {
-			target.setReply(athena.Told{}, errors.New(text))
+			target.setReply(athena.MirrorResult{}, errors.New(text))
 			m.push(t, "app01")
 			time.Sleep(2 * maxRetryDelay)
 		}
@@ -186,7 +186,7 @@ func TestMirrorResyncsRestartedTarget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, h, _ := startMirror(t)
 		_ = h.takeUpdates()
-		h.setReply(athena.Told{Engine: "second"}, nil)
+		h.setReply(athena.MirrorResult{Engine: "second"}, nil)
 		m.push(t, "app01")
 		time.Sleep(4 * time.Second)
 		if got := h.takeUpdates(); got != "app01 | "+allNames {
@@ -203,12 +203,12 @@ func TestMirrorPollsTargetWhileIdle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, h, _ := startMirror(t)
 		_ = h.takeUpdates()
-		h.setReply(athena.Told{Engine: "second"}, nil)
+		h.setReply(athena.MirrorResult{Engine: "second"}, nil)
 		time.Sleep(idlePollInterval + 4*time.Second)
 		if got := h.takeUpdates(); got != allNames || h.polls != 1 {
 			t.Errorf("the restarted target got %q within %v, after %d polls; want the full state after 1", got, idlePollInterval, h.polls)
 		}
-		h.setReply(athena.Told{}, errors.New("connection refused"))
+		h.setReply(athena.MirrorResult{}, errors.New("connection refused"))
 		time.Sleep(idlePollInterval + 2*time.Second)
 		if m.state().err == nil {
 			t.Errorf("the outage is not detected after %v", idlePollInterval)
@@ -220,7 +220,7 @@ func TestMirrorLogsDifferencesWhenTheyChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, h, log := startMirror(t)
 		_ = h.takeUpdates()
-		h.setReply(athena.Told{Engine: "first", Differences: []string{`physical "app01" is not listed here`}}, nil)
+		h.setReply(athena.MirrorResult{Engine: "first", Differences: []string{`physical "app01" is not listed here`}}, nil)
 		m.push(t, "app01")
 		time.Sleep(4 * time.Second)
 		if got := h.takeUpdates(); got != "app01 | "+allNames {
@@ -235,7 +235,7 @@ func TestMirrorLogsDifferencesWhenTheyChange(t *testing.T) {
 		if n := strings.Count(logText(log), "configuration differs"); n != 1 || !strings.Contains(logText(log), `physical \"app01\" is not listed here`) {
 			t.Errorf("the difference was logged %d times, want once:\n%s", n, logText(log))
 		}
-		h.setReply(athena.Told{Engine: "first"}, nil)
+		h.setReply(athena.MirrorResult{Engine: "first"}, nil)
 		time.Sleep(time.Minute)
 		if n := strings.Count(logText(log), "now lists all of this agent's farms and physicals"); n != 1 || len(m.state().differences) != 0 {
 			t.Errorf("the fix was logged %d times, want once:\n%s", n, logText(log))

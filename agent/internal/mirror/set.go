@@ -74,14 +74,14 @@ func (set *Set) applyConfig(g *component.Group, confs []config.Mirror) {
 }
 
 // SendOnce sends state to a target, which need not be in the set.
-func (set *Set) SendOnce(ctx context.Context, conf config.Mirror, updates []node.Said) (athena.Told, error) {
+func (set *Set) SendOnce(ctx context.Context, conf config.Mirror, updates []node.MirroredState) (athena.MirrorResult, error) {
 	if conf.Closed {
-		return athena.Told{}, errors.New("cannot read the mirror's token_file: correct the path, " +
+		return athena.MirrorResult{}, errors.New("cannot read the mirror's token_file: correct the path, " +
 			"or make the file readable by the agent's user")
 	}
 	target := set.newTarget(conf)
 	defer target.Client.CloseIdleConnections()
-	return target.Tell(ctx, updates)
+	return target.Send(ctx, updates)
 }
 
 func (set *Set) newTarget(conf config.Mirror) *athena.Target {
@@ -127,7 +127,7 @@ func (set *Set) AddStatus(info *status.Info, _ time.Time) {
 	for _, m := range set.list() {
 		s := m.state()
 		info.Mirrors = append(info.Mirrors, status.Mirror{
-			To: m.conf.To.String(), Told: s.lastSuccess, Failures: s.failures, Differences: len(s.differences), Failing: s.err != nil,
+			To: m.conf.To.String(), Updated: s.lastSuccess, Failures: s.failures, Differences: len(s.differences), Failing: s.err != nil,
 		})
 		if s.err != nil {
 			info.Warnings = append(info.Warnings,

@@ -35,8 +35,8 @@ type Options struct {
 	Config   func() *config.Config
 	Snapshot func() *node.Snapshot
 	View     func() status.View
-	// Tell sends a gossip note to the other agents.
-	Tell func([]byte) error
+	// SendNote sends a gossip note to the other agents.
+	SendNote func([]byte) error
 }
 
 // Component runs the notifier while [config.Notify] has a destination.
@@ -60,7 +60,7 @@ type drainedNode struct {
 func NewComponent(opt Options) *Component {
 	c := &Component{opt: opt, stop: func() {}, drained: map[node.ID]drainedNode{}}
 	c.notifier = New(Config{
-		Self: opt.Dir.ID(), Log: opt.Log, View: opt.View, Away: c.listAwayNodes, Tell: opt.Tell,
+		Self: opt.Dir.ID(), Log: opt.Log, View: opt.View, Away: c.listAwayNodes, SendNote: opt.SendNote,
 		Load: func() Saved { return statedir.ReadJSON[Saved](opt.Dir, File) },
 		Save: func(s Saved) { statedir.SaveJSON(opt.Dir, File, s) },
 	})

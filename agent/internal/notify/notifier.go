@@ -51,10 +51,10 @@ type Config struct {
 	View func() status.View
 	// Away returns the names of the nodes that an operator has recently drained and shut down.
 	Away func() []string
-	// Tell sends a gossip note to the other agents.
-	Tell func([]byte) error
-	Load func() Saved
-	Save func(Saved)
+	// SendNote sends a gossip note to the other agents.
+	SendNote func([]byte) error
+	Load     func() Saved
+	Save     func(Saved)
 }
 
 // Saved is the state that outlives a restart. Its JSON keys are part of the state directory.
@@ -409,7 +409,7 @@ func (n *Notifier) announce(current []key, now time.Time) {
 	n.isUnsaved = false
 	n.mu.Unlock()
 	if !isQuiet {
-		_ = n.cfg.Tell(note{n.intent, last, current}.marshal()) // gossip reports its own failures
+		_ = n.cfg.SendNote(note{n.intent, last, current}.marshal()) // gossip reports its own failures
 	}
 	if isUnsaved {
 		n.cfg.Save(Saved{last, n.lost, n.sites})

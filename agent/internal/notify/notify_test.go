@@ -52,7 +52,7 @@ func runGroup(t *testing.T, agents int, f func(*group)) {
 					defer g.mu.Unlock()
 					return status.View{Cluster: "web", Verdict: status.Verdict{Causes: g.causes[i]}, Rows: g.rows}
 				},
-				Tell: func(b []byte) error { return g.tell(i, b) },
+				SendNote: func(b []byte) error { return g.tell(i, b) },
 			}))
 		}
 		for _, n := range g.notifiers {

@@ -143,7 +143,7 @@ func (c *Component) Alarm(farm string) {
 	}
 	c.mu.Unlock()
 	if isDue {
-		_ = c.opt.Tell(report{Farm: farm, IsAlarm: true}.marshal()) // gossip reports its own failures
+		_ = c.opt.SendNote(report{Farm: farm, IsAlarm: true}.marshal()) // gossip reports its own failures
 	}
 }
 

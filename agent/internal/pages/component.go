@@ -39,8 +39,8 @@ type Options struct {
 	Origins  *health.Origins
 	Config   func() *config.Config
 	Snapshot func() *node.Snapshot
-	// Tell sends a gossip note to the other agents.
-	Tell func([]byte) error
+	// SendNote sends a gossip note to the other agents.
+	SendNote func([]byte) error
 	// HasReportedOutage reports whether the previous agent has left an outage of the farm open.
 	HasReportedOutage func(farm string) bool
 }
@@ -262,7 +262,7 @@ func (c *Component) Run(ctx context.Context) {
 		}
 		c.mu.Unlock()
 		for _, note := range notes {
-			_ = c.opt.Tell(note) // gossip reports its own failures
+			_ = c.opt.SendNote(note) // gossip reports its own failures
 		}
 		if isUnsaved {
 			c.save()

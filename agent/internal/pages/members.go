@@ -56,7 +56,7 @@ func (f *farm) watchMembers(s *node.Snapshot, members *node.Farm, origin *health
 		}
 	}
 	fails := func(t node.Traffic) bool { return t.Errors+t.Abandoned+t.Hanging > 0 }
-	if self.Node.Direct && hasTraffic(s, members.Name, now, fails) { // it sees no requests itself
+	if self.Node.AnnounceOnly && hasTraffic(s, members.Name, now, fails) { // it sees no requests itself
 		f.isInDoubt.Store(true)
 		origin.Health.CheckSoon()
 	} else if f.members.otherMembers != before.otherMembers {
@@ -66,7 +66,7 @@ func (f *farm) watchMembers(s *node.Snapshot, members *node.Farm, origin *health
 	// not wait long for the next one. Other load balancers have no last resort.
 	isTurnedAway := func(t node.Traffic) bool { return t.Reason == "empty" || t.Reason == "hold" }
 	checkHangs := origin.CheckHangs()
-	if checkHangs && (self.Node.Direct || !standsForFarm(members, now) || hasTraffic(s, members.Name, now, isTurnedAway)) {
+	if checkHangs && (self.Node.AnnounceOnly || !standsForFarm(members, now) || hasTraffic(s, members.Name, now, isTurnedAway)) {
 		origin.HurryCheck()
 	}
 	f.isWaiting.Store(checkHangs || origin.PageHangs())

@@ -21,9 +21,9 @@ const (
 	recentResponse = 100 * time.Millisecond
 )
 
-// Reach determines whether this host reaches any member. It probes only while it is polled,
+// Reachability determines whether this host reaches any member. It probes only while it is polled,
 // and only one member as long as that one responds.
-type Reach struct {
+type Reachability struct {
 	members func() (all []*node.Member, certain bool)
 	probe   func(context.Context, *node.Member) error
 	polled  chan struct{}
@@ -37,12 +37,12 @@ type Reach struct {
 // reports that the host is certain to be able to serve without any of them.
 func NewReach(
 	members func() (all []*node.Member, certain bool), probe func(context.Context, *node.Member) error,
-) *Reach {
-	return &Reach{members: members, probe: probe, polled: make(chan struct{}, 1)}
+) *Reachability {
+	return &Reachability{members: members, probe: probe, polled: make(chan struct{}, 1)}
 }
 
 // Poll reports whether a member was reached a moment ago, and requests another round of probes.
-func (r *Reach) Poll() bool {
+func (r *Reachability) Poll() bool {
 	select {
 	case r.polled <- struct{}{}:
 	default:
@@ -51,16 +51,16 @@ func (r *Reach) Poll() bool {
 }
 
 // Recent is like Poll, but requests no probes.
-func (r *Reach) Recent() bool {
+func (r *Reachability) Recent() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return time.Since(r.reachedAt) <= reachTTL
 }
 
 // Assume records a success without a probe.
-func (r *Reach) Assume() { r.recordSuccess("") }
+func (r *Reachability) Assume() { r.recordSuccess("") }
 
-func (r *Reach) recordSuccess(key string) {
+func (r *Reachability) recordSuccess(key string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.reachedAt = time.Now()
@@ -70,7 +70,7 @@ func (r *Reach) recordSuccess(key string) {
 }
 
 // Run sends the requested probes until ctx is done.
-func (r *Reach) Run(ctx context.Context) {
+func (r *Reachability) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	for {
@@ -93,7 +93,7 @@ func (r *Reach) Run(ctx context.Context) {
 }
 
 // beginRound returns the members to probe. If it has other evidence, it records a success instead.
-func (r *Reach) beginRound(now time.Time) []*node.Member {
+func (r *Reachability) beginRound(now time.Time) []*node.Member {
 	all, certain := r.members()
 	if certain || slices.ContainsFunc(all, func(m *node.Member) bool {
 		return m.Live.InTimeSince(now.Add(-recentResponse)) || (!IsSafeToProbe(m) && seemsUp(m, now))

@@ -30,7 +30,7 @@ type Sharer struct {
 	Gossip   *gossip.Gossiper
 	Log      *slog.Logger
 	Config   func() *config.Config
-	Handler  func() *proxy.Handler
+	Handler  func() *proxy.Proxy
 	Keys     func() *wire.Keyring
 
 	inherited []byte
@@ -67,7 +67,7 @@ func (p *peers) Secret(key uint8) []byte { return p.sharer.Keys().ChannelKey(key
 
 func (p *peers) Send(note []byte) (datagrams int) {
 	s := p.sharer
-	p.errLog.Record(s.Log, "cannot send rate limit counts to the other agents", s.Gossip.Tell(appendNote(nil, note)))
+	p.errLog.Record(s.Log, "cannot send rate limit counts to the other agents", s.Gossip.SendNote(appendNote(nil, note)))
 	_, datagrams = s.Gossip.Audience()
 	return datagrams
 }

@@ -156,7 +156,7 @@ func (t *Table) sendNotes(ctx context.Context) {
 		// An empty table responds to a note, because it may be unable to call the sender.
 		isContested := t.isContested.Swap(false)
 		if !t.isAnnounced.Swap(false) && (t.current.Load().size > 0 || isContested) {
-			t.cfg.Tell(t.appendNote(nil))
+			t.cfg.SendNote(t.appendNote(nil))
 		}
 		pace.Sleep(ctx, notePause)
 	}

@@ -44,8 +44,8 @@ type Config struct {
 	// are serialized. It may read the table.
 	Changed func([]Entry)
 
-	// Tell broadcasts a note, for [Table.Receive].
-	Tell func(note []byte)
+	// SendNote broadcasts a note, for [Table.Receive].
+	SendNote func(note []byte)
 	// Call returns the result of [Table.Serve] on another agent.
 	Call func(ctx context.Context, to node.ID, m Message) (Message, error)
 }

@@ -47,7 +47,7 @@ func inCluster(t *testing.T, size int, test func(*testing.T, *cluster)) {
 			h, cfg := &host{}, standaloneConfig(10_000)
 			cfg.Self = node.ID{byte(i + 1)}
 			cfg.Save = func(text string) { c.locked(func() { h.saved = text }) }
-			cfg.Tell = func(note []byte) { c.broadcast(h, note) }
+			cfg.SendNote = func(note []byte) { c.broadcast(h, note) }
 			cfg.Call = func(_ context.Context, to node.ID, m Message) (Message, error) { return c.call(h, c.hosts[to[0]-1], m) }
 			h.Table, c.hosts = New(cfg), append(c.hosts, h)
 		}
@@ -289,7 +289,7 @@ func TestBurstIsBounded(t *testing.T) {
 		var notes, written atomic.Int64
 		var saved atomic.Pointer[string]
 		cfg := standaloneConfig(10_000)
-		cfg.SaveInterval, cfg.Tell = time.Second, func([]byte) { notes.Add(1) }
+		cfg.SaveInterval, cfg.SendNote = time.Second, func([]byte) { notes.Add(1) }
 		cfg.Save = func(text string) { written.Add(int64(len(text))); saved.Store(&text) }
 		table := New(cfg)
 		go table.Run(t.Context(), nil)

@@ -88,7 +88,7 @@ func New(opt Options) *Overrides {
 	return s
 }
 
-// Find implements proxy.Site.SplitOverride.
+// Find implements proxy.Settings.SplitOverride.
 func (s *Overrides) Find(route string) *proxy.SplitOverride {
 	return (*s.byRoute.Load())[route]
 }

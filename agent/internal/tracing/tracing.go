@@ -72,7 +72,7 @@ func New(version string) *Exporter {
 	}
 }
 
-// ProxySettings returns the value of [proxy.Site.Tracing] for cfg. current returns the
+// ProxySettings returns the value of [proxy.Settings.Tracing] for cfg. current returns the
 // configuration in use, whose keys change without a reload.
 func (e *Exporter) ProxySettings(cfg *config.Config, current func() *config.Config) *proxy.Tracing {
 	t := cfg.Tracing

@@ -225,7 +225,7 @@ func clientReadsRaw(text string) step {
 
 // changeSite returns a step that modifies the front's site configuration by calling the given
 // function.
-func changeSite(change func(*proxy.Site)) step {
+func changeSite(change func(*proxy.Settings)) step {
 	return func(k *scriptRun) {
 		s := k.site
 		change(&s)

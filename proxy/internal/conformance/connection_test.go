@@ -148,12 +148,12 @@ var connectionCases = []scriptCase{
 		restoreState, originSends(okResponse), clientReads(200), wantKeepAlive,
 	}},
 	{"9112-9.5 an idle connection is closed without a response", steps{
-		changeSite(func(s *proxy.Site) { s.KeepAlive = 50 * time.Millisecond }), openNewClient, forwardsGET, originSends(okResponse), clientReads(200),
+		changeSite(func(s *proxy.Settings) { s.KeepAlive = 50 * time.Millisecond }), openNewClient, forwardsGET, originSends(okResponse), clientReads(200),
 		wantCleanClose, restoreSite,
 	}},
 
 	{"9112-9.5 an unused connection is closed without a response", steps{
-		changeSite(func(s *proxy.Site) { s.KeepAlive, s.ClientHead = 50*time.Millisecond, 50*time.Millisecond }), openNewClient,
+		changeSite(func(s *proxy.Settings) { s.KeepAlive, s.ClientHead = 50*time.Millisecond, 50*time.Millisecond }), openNewClient,
 		wantCleanClose, restoreSite,
 	}},
 	{"9112-9.6 close is honoured and announced", steps{

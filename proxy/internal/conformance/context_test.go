@@ -184,11 +184,11 @@ var statusCases = []scriptCase{
 		forwardsResponse("HTTP/1.1 407 No↵Proxy-Authenticate: Basic↵Content-Length: 0↵↵", 407, lacksHeaders("Proxy-Authenticate")),
 	}},
 	{"9110-15.5.9 incomplete request headers get 408 and are not forwarded", steps{
-		changeSite(func(s *proxy.Site) { s.ClientHead = 50 * time.Millisecond }), openNewClient,
+		changeSite(func(s *proxy.Settings) { s.ClientHead = 50 * time.Millisecond }), openNewClient,
 		clientSends("GET / HTTP/1.1↵Host: a↵"), wantTimeout, restoreSite,
 	}},
 	{"9110-15.5.9 a client that does not finish its body gets 408", steps{
-		changeSite(func(s *proxy.Site) { s.ClientIdle = 50 * time.Millisecond }), openNewClient,
+		changeSite(func(s *proxy.Settings) { s.ClientIdle = 50 * time.Millisecond }), openNewClient,
 		clientSends("POST / HTTP/1.1↵Host: a↵Content-Length: 10↵↵hello"), clientReads(408, hasHeaders("Connection: close")), wantClosed,
 		allowPartialRequest, restoreSite,
 	}},
@@ -208,7 +208,7 @@ var statusCases = []scriptCase{
 		forwardsGET, originSends("HTTP/1.1 200 OK↵Content-Le"), originCloses, clientReads(502), wantCloseIfAnnounced,
 	}},
 	{"9110-15.6.5 an origin that does not answer in time is 504", steps{
-		changeSite(func(s *proxy.Site) { s.ResponseHead = 50 * time.Millisecond }), forwardsGET, clientReads(504), originReadsEOF, restoreSite, wantCloseIfAnnounced,
+		changeSite(func(s *proxy.Settings) { s.ResponseHead = 50 * time.Millisecond }), forwardsGET, clientReads(504), originReadsEOF, restoreSite, wantCloseIfAnnounced,
 	}},
 	{"9110-15.6.6 another major version is 505", steps{rejectsRequest(505, "GET / HTTP/3.0↵Host: a↵↵")}},
 }

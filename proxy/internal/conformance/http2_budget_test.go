@@ -22,7 +22,7 @@ func TestGRPCWithExhaustedBudget(t *testing.T) {
 	_, at := startGRPC(t)
 	snap := node.NewSnapshot(node.Parts{Taken: time.Now(), Live: node.NewLiveSet()})
 	h := proxy.New(proxy.Config{Snapshot: func() *node.Snapshot { return snap }},
-		&proxy.Site{Origins: []*proxy.Origin{localOrigin(at)}})
+		&proxy.Settings{Origins: []*proxy.Origin{localOrigin(at)}})
 	h.SetRoom(proxy.Room{StreamMemory: 1 << 20})
 	ln, srv := listenAt(t, "127.0.0.1"), h.NewServer(proxy.ServerConfig{})
 	go func() { _ = srv.Serve(ln) }()

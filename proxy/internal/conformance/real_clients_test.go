@@ -128,7 +128,7 @@ func (r *realLab) startFront(t *testing.T, origin *url.URL) string {
 		Dial: func(ctx context.Context, _ netip.Addr, addr string) (net.Conn, error) {
 			return r.Dial(ctx, "tcp", addr)
 		},
-	}, &proxy.Site{Origins: []*proxy.Origin{localOrigin(origin)}})
+	}, &proxy.Settings{Origins: []*proxy.Origin{localOrigin(origin)}})
 	srv := h.NewServer(proxy.ServerConfig{})
 	go func() { _ = srv.Serve(ln) }()
 	t.Cleanup(func() { _ = srv.Close(); _ = h.Drain(context.Background()) })

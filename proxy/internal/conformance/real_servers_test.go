@@ -32,7 +32,7 @@ func startFrontOnHost(t *testing.T, h *lab.Host, origin string) string {
 		Dial: func(ctx context.Context, _ netip.Addr, addr string) (net.Conn, error) {
 			return h.Dial(ctx, "tcp", addr)
 		},
-	}, &proxy.Site{
+	}, &proxy.Settings{
 		Origins: []*proxy.Origin{localOrigin(mustParse(t, origin))}, Trusted: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")},
 	})
 	srv := p.NewServer(proxy.ServerConfig{})

@@ -192,7 +192,7 @@ func startBusySite(t *testing.T, hop bool, page string) *busySite {
 	site, nodes := newSpoilingSite(t), []*node.Node{newNode("front", front, node.Service{Farm: "web", Ready: true})}
 	if hop {
 		nodes = []*node.Node{newNode("front", front), newNode("www1", member, node.Service{Farm: "web", Ready: true})}
-		runAgent(t, "www1", member, proxy.ServerConfig{}, nodes, &proxy.Site{Origins: []*proxy.Origin{origin}, Responses: site.Responses})
+		runAgent(t, "www1", member, proxy.ServerConfig{}, nodes, &proxy.Settings{Origins: []*proxy.Origin{origin}, Responses: site.Responses})
 	} else {
 		site.Origins = []*proxy.Origin{origin}
 		_ = member.Close()
@@ -222,7 +222,7 @@ func startBusySite(t *testing.T, hop bool, page string) *busySite {
 	return s
 }
 
-func newSpoilingSite(t *testing.T) *proxy.Site {
+func newSpoilingSite(t *testing.T) *proxy.Settings {
 	errorPage, err := proxy.NewErrorPage("sorry.html", []byte(`<meta http-equiv="refresh" content="0">`))
 	if err != nil {
 		t.Fatal(err)
@@ -242,7 +242,7 @@ func newSpoilingSite(t *testing.T) *proxy.Site {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &proxy.Site{Routes: routes, ReloadPage: true, Responses: &route.ResponseRules{
+	return &proxy.Settings{Routes: routes, ReloadPage: true, Responses: &route.ResponseRules{
 		ErrorPages: map[string]*errorpage.Page{"5xx": errorPage}, InterceptErrors: new(true),
 	}}
 }

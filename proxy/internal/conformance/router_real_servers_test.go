@@ -137,7 +137,7 @@ func explainerOf(t *testing.T, places []string) func(path string) proxy.Explanat
 	}
 	snap := node.NewSnapshot(node.Parts{Taken: time.Now(), Live: node.NewLiveSet()})
 	own := &proxy.Origin{Farm: "web", URL: mustParse(t, "http://127.0.0.1:1"), Meter: admit.NewMeter(4, time.Now())}
-	h := proxy.New(proxy.Config{Snapshot: func() *node.Snapshot { return snap }}, &proxy.Site{Routes: routes, Origins: []*proxy.Origin{own}})
+	h := proxy.New(proxy.Config{Snapshot: func() *node.Snapshot { return snap }}, &proxy.Settings{Routes: routes, Origins: []*proxy.Origin{own}})
 	return func(path string) proxy.Explanation { return h.Explain(proxy.Question{Host: "a", Target: path}) }
 }
 

@@ -29,7 +29,7 @@ var routingCases = []scriptCase{
 		forwardsRequest("GET / HTTP/1.1↵Host: [2001:db8::1]:80↵↵", "GET / HTTP/1.1", hasHeaders("Host: [2001:db8::1]:80")),
 	}},
 	{"9110-7.4 a request without a route is not forwarded", steps{
-		changeSite(func(s *proxy.Site) { s.Routes = nil }), clientSends("GET / HTTP/1.1↵Host: a↵↵"), clientReads(404), restoreSite, wantCloseIfAnnounced,
+		changeSite(func(s *proxy.Settings) { s.Routes = nil }), clientSends("GET / HTTP/1.1↵Host: a↵↵"), clientReads(404), restoreSite, wantCloseIfAnnounced,
 	}},
 	{"9110-7.5 responses match their requests in any order", steps{
 		clientSends("GET /1 HTTP/1.1↵Host: a↵↵"), originReads("GET /1 HTTP/1.1"), saveState,

@@ -39,8 +39,8 @@ type scriptRun struct {
 	*testing.T
 	*connRecorder
 	front          net.Addr
-	handler        *proxy.Handler
-	site           proxy.Site
+	handler        *proxy.Proxy
+	site           proxy.Settings
 	originStopped  bool // the origin has stopped listening
 	partialAllowed bool // the origin may have received incomplete requests
 
@@ -82,7 +82,7 @@ func (k *scriptRun) start() {
 }
 
 // startFront runs a front with one route to the static server at host:port until the test ends.
-func startFront(t *testing.T, physical string, s *proxy.Site) (*proxy.Handler, net.Addr) {
+func startFront(t *testing.T, physical string, s *proxy.Settings) (*proxy.Proxy, net.Addr) {
 	t.Helper()
 	chain, errs := candidacy.Builtin().Parse([]string{"byRandom"})
 	if errs != nil {

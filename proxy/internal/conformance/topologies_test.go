@@ -37,7 +37,7 @@ func startOneAgent(t *testing.T, server *url.URL, cfg proxy.ServerConfig) string
 	if err != nil {
 		t.Fatal(err)
 	}
-	runAgent(t, "front", ln, cfg, nil, &proxy.Site{Routes: routes, Origins: []*proxy.Origin{localOrigin(server)}})
+	runAgent(t, "front", ln, cfg, nil, &proxy.Settings{Routes: routes, Origins: []*proxy.Origin{localOrigin(server)}})
 	return ln.Addr().String()
 }
 
@@ -62,7 +62,7 @@ func startTwoAgentsWithTLS(t *testing.T, server *url.URL, cfg proxy.ServerConfig
 var streamed = route.Rules{Buffer: route.BufferNone}
 
 // startAgentPair returns the front's address, and the handlers of the front and the member.
-func startAgentPair(t *testing.T, server *url.URL, cfg proxy.ServerConfig) (string, *proxy.Handler, *proxy.Handler) {
+func startAgentPair(t *testing.T, server *url.URL, cfg proxy.ServerConfig) (string, *proxy.Proxy, *proxy.Proxy) {
 	t.Helper()
 	front, member := listenAt(t, "127.0.0.2"), listenAt(t, "127.0.0.3")
 	nodes := []*node.Node{newNode("front", front), newNode("www1", member, node.Service{Farm: "web", Ready: true})}
@@ -74,8 +74,8 @@ func startAgentPair(t *testing.T, server *url.URL, cfg proxy.ServerConfig) (stri
 	if err != nil {
 		t.Fatal(err)
 	}
-	return front.Addr().String(), runAgent(t, "front", front, cfg, nodes, &proxy.Site{Routes: routes}),
-		runAgent(t, "www1", member, proxy.ServerConfig{}, nodes, &proxy.Site{Origins: []*proxy.Origin{localOrigin(server)}})
+	return front.Addr().String(), runAgent(t, "front", front, cfg, nodes, &proxy.Settings{Routes: routes}),
+		runAgent(t, "www1", member, proxy.ServerConfig{}, nodes, &proxy.Settings{Origins: []*proxy.Origin{localOrigin(server)}})
 }
 
 func newNode(name string, ln net.Listener, farms ...node.Service) *node.Node {
@@ -104,7 +104,7 @@ func listenAt(t *testing.T, addr string) net.Listener {
 }
 
 // runAgent runs an agent with the given node name on the listener ln until the test ends.
-func runAgent(t *testing.T, name string, ln net.Listener, cfg proxy.ServerConfig, nodes []*node.Node, s *proxy.Site) *proxy.Handler {
+func runAgent(t *testing.T, name string, ln net.Listener, cfg proxy.ServerConfig, nodes []*node.Node, s *proxy.Settings) *proxy.Proxy {
 	t.Helper()
 	h := proxy.New(newAgentConfig(name, ln, nodes), s)
 	serveAgent(t, ln, h, cfg)
@@ -120,7 +120,7 @@ func newAgentConfig(name string, ln net.Listener, nodes []*node.Node) proxy.Conf
 	}
 }
 
-func serveAgent(t *testing.T, ln net.Listener, h *proxy.Handler, cfg proxy.ServerConfig) {
+func serveAgent(t *testing.T, ln net.Listener, h *proxy.Proxy, cfg proxy.ServerConfig) {
 	srv := h.NewServer(cfg)
 	go func() { _ = srv.Serve(ln) }()
 	t.Cleanup(func() {

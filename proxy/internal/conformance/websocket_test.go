@@ -196,11 +196,11 @@ var wsClients = map[string]func(t *testing.T, front string) wsConn{
 }
 
 // startFrontFor starts a net/http server with the given handler, and a front that forwards to it.
-func startFrontFor(t *testing.T, origin http.Handler) (*proxy.Handler, *proxy.Site, string) {
+func startFrontFor(t *testing.T, origin http.Handler) (*proxy.Proxy, *proxy.Settings, string) {
 	t.Helper()
 	srv := httptest.NewServer(origin)
 	t.Cleanup(srv.Close)
-	s := &proxy.Site{}
+	s := &proxy.Settings{}
 	h, addr := startFront(t, srv.Listener.Addr().String(), s)
 	return h, s, addr.String()
 }

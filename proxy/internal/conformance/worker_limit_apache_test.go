@@ -28,14 +28,14 @@ func TestApachePreforkServesMoreClientsThanWorkers(t *testing.T) {
 		Pages: map[string]string{"index.php": `<?php usleep(100000); header("Content-Length: 0");`},
 	})
 	own := localOrigin(mustParse(t, apache.URL()))
-	own.Reach.Idle = time.Hour
+	own.Conns.Idle = time.Hour
 	snap := node.NewSnapshot(node.Parts{Taken: time.Now(), Live: node.NewLiveSet()})
 	h := proxy.New(proxy.Config{
 		Snapshot: func() *node.Snapshot { return snap },
 		Dial: func(ctx context.Context, _ netip.Addr, addr string) (net.Conn, error) {
 			return host.Dial(ctx, "tcp", addr)
 		},
-	}, &proxy.Site{Origins: []*proxy.Origin{own}, Connect: time.Minute})
+	}, &proxy.Settings{Origins: []*proxy.Origin{own}, Connect: time.Minute})
 	srv, ln := h.NewServer(proxy.ServerConfig{}), listenAt(t, "127.0.0.1")
 	go func() { _ = srv.Serve(ln) }()
 	t.Cleanup(func() { _ = srv.Close(); _ = h.Drain(context.Background()) })

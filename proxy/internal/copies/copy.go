@@ -17,9 +17,9 @@ import (
 
 	"github.com/klauspost/compress/flate"
 
+	"backhand/proxy/errorpage"
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/compression"
-	"backhand/proxy/errorpage"
 	"backhand/proxy/internal/headers"
 	"backhand/proxy/internal/memory"
 )

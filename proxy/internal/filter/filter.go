@@ -28,8 +28,8 @@ package filter
 
 import (
 	"backhand/gossip/text/human"
-	"backhand/proxy/h1"
 	"backhand/proxy/errorpage"
+	"backhand/proxy/h1"
 )
 
 // Filter is a compiled setting.

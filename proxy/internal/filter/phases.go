@@ -4,8 +4,8 @@ import (
 	"errors"
 	"slices"
 
-	"backhand/proxy/h1"
 	"backhand/proxy/errorpage"
+	"backhand/proxy/h1"
 	"backhand/proxy/internal/headers"
 )
 

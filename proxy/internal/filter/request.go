@@ -81,7 +81,7 @@ type Site struct {
 	Users         map[string]*htpasswd.File // by path
 	HashSlots     *htpasswd.HashLimiter
 
-	AwaitsCertificate func(name string) bool // see proxy.Site; may be nil
+	AwaitsCertificate func(name string) bool // see proxy.Settings; may be nil
 }
 
 // IsAnyClient reports whether the request is hypothetical and names no client.

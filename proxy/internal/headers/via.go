@@ -15,7 +15,7 @@ import (
 //
 //	CDN-Loop        always (RFC 8586), with the Pass
 //	Forwarded: by=  by the first agent only
-//	Via             to other agents, and to web servers if Site.Via is set
+//	Via             to other agents, and to web servers if Settings.Via is set
 //
 // RFC 9110, section 7.6.3, prescribes Via, but by default nginx and IIS do not compress responses
 // to requests that have it. So web servers get only the Via entries of other proxies.

@@ -48,7 +48,7 @@ const (
 	ToAnnounced // a web server whose agent only announces
 )
 
-// Options holds a farm's connection options. It must mirror proxy.Reach, for pointer conversion.
+// Options holds a farm's connection options. It must mirror proxy.ConnSettings, for pointer conversion.
 type Options struct {
 	TLS           *tls.Config
 	ProxyProtocol int

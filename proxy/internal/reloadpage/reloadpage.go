@@ -18,9 +18,9 @@ import (
 	"net/http"
 	"slices"
 
+	"backhand/proxy/errorpage"
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/classify"
-	"backhand/proxy/errorpage"
 	"backhand/proxy/internal/headers"
 )
 

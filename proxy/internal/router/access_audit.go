@@ -21,7 +21,7 @@ const (
 	maxSolvedNetworks = 64
 )
 
-// Bypasses implements [backhand/proxy.Site.Bypasses].
+// Bypasses implements [backhand/proxy.Settings.Bypasses].
 //
 // For each rule and each route that could take its requests, a solver proposes a request that
 // matches both, and the router decides whether the rule applies. If a third route interferes, the

@@ -20,19 +20,19 @@ import (
 	"backhand/proxy/route"
 )
 
-func siteWith(t rapid.TB, hasOrigin bool, list ...route.Route) *proxy.Site {
+func siteWith(t rapid.TB, hasOrigin bool, list ...route.Route) *proxy.Settings {
 	routes, err := proxy.NewRoutes(list)
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &proxy.Site{Routes: routes, Listeners: []proxy.Listener{{Name: "a", Port: 80}, {Name: "b", Port: 443, TLS: true}}}
+	s := &proxy.Settings{Routes: routes, Listeners: []proxy.Listener{{Name: "a", Port: 80}, {Name: "b", Port: 443, TLS: true}}}
 	if hasOrigin {
 		s.Origins = []*proxy.Origin{{Farm: "web", URL: &url.URL{Scheme: "http", Host: "127.0.0.1:8080"}}}
 	}
 	return s
 }
 
-func explainerOf(s *proxy.Site) func(proxy.Question) proxy.Explanation {
+func explainerOf(s *proxy.Settings) func(proxy.Question) proxy.Explanation {
 	snap := node.NewSnapshot(node.Parts{Live: node.NewLiveSet()})
 	return proxy.New(proxy.Config{Snapshot: func() *node.Snapshot { return snap }}, s).Explain
 }
@@ -81,7 +81,7 @@ func TestEveryBypassIsReportedOrDeclared(t *testing.T) {
 			for i, r := range list {
 				declared = declared || (r.NoInherit && matches[i](q))
 			}
-			refusesAll := func(m proxy.Met) bool {
+			refusesAll := func(m proxy.AppliedRule) bool {
 				return m.Key == "answer" || (q.Scheme == "http" && (m.Key == "client_cert" || m.Key == "users"))
 			}
 			if e.Farm == "" || declared || slices.ContainsFunc(e.Rules, refusesAll) {
@@ -93,7 +93,7 @@ func TestEveryBypassIsReportedOrDeclared(t *testing.T) {
 					"deny": r.Deny != nil, "allow": r.Allow != nil, "client_cert": r.ClientCert,
 					"rate": r.Rate != route.Rate{}, "users": r.Users != "", "answer": router.DeniesAccess(r),
 				} {
-					replaced := slices.ContainsFunc(e.Rules, func(m proxy.Met) bool {
+					replaced := slices.ContainsFunc(e.Rules, func(m proxy.AppliedRule) bool {
 						j := slices.IndexFunc(list, func(o route.Route) bool { return m.From == "route "+o.Name })
 						return j >= 0 && (m.Key == setting || (setting == "answer" && m.Key != "when")) &&
 							(m.Key == "client_cert" || router.WithinPaths(compiled[j], r))
@@ -145,7 +145,7 @@ func TestEveryReportedBypassIsReal(t *testing.T) {
 			q.Client, _ = netip.ParseAddr(words[len(words)-1])
 			e := explain(q)
 			stoppedByOtherRule := e.Status >= 400 && e.Answer != "" // a missing farm also stops the request
-			if (e.Farm == "" && !stoppedByOtherRule) || slices.ContainsFunc(e.Rules, func(m proxy.Met) bool {
+			if (e.Farm == "" && !stoppedByOtherRule) || slices.ContainsFunc(e.Rules, func(m proxy.AppliedRule) bool {
 				return m.Key == b.Settings[0] && m.From == fmt.Sprint("route ", list[b.Route].Name)
 			}) {
 				t.Fatalf("%+v is not a bypass: %+v", b, e)

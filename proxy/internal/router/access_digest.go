@@ -13,7 +13,7 @@ import (
 	"backhand/proxy/route"
 )
 
-// AccessDigests implements [backhand/proxy.Site.AccessDigests]. Digests are sent to other hosts, so
+// AccessDigests implements [backhand/proxy.Settings.AccessDigests]. Digests are sent to other hosts, so
 // they must reveal no secrets and be the same in all versions.
 func (t *Table) AccessDigests() map[string]uint16 {
 	if !slices.ContainsFunc(t.Listeners, func(l Listener) bool { return !l.NoClients }) {

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// Heirs implements [backhand/proxy.Site.Heirs].
+// Heirs implements [backhand/proxy.Settings.Heirs].
 func (t *Table) Heirs() iter.Seq2[int, int] {
 	return func(yield func(heir, from int) bool) {
 		a := newAccessAudit(t)

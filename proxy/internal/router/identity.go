@@ -50,7 +50,7 @@ func (ix *IdentityIndex) Find(port uint16, host string) *IdentityHeaders {
 	return nil
 }
 
-// IdentityConditions implements [backhand/proxy.Site.IdentityConditions].
+// IdentityConditions implements [backhand/proxy.Settings.IdentityConditions].
 func (t *Table) IdentityConditions() map[int]string {
 	if ix := t.IndexIdentities(); ix != nil {
 		return ix.tested

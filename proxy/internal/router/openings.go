@@ -8,7 +8,7 @@ import (
 	"backhand/proxy/route"
 )
 
-// Openings implements [backhand/proxy.Site.Openings].
+// Openings implements [backhand/proxy.Settings.Openings].
 func (t *Table) Openings(clientHeader string) (all []route.Opening) {
 	audit := sync.OnceValue(func() *accessAudit { return newAccessAudit(t) })
 	guards := sync.OnceValue(t.indexGuards)

@@ -14,7 +14,7 @@ import (
 // one obstacle that meet another. Beyond it, the route counts as reachable.
 const maxNestedExceptions = 256
 
-// ReachableRoutes implements [backhand/proxy.Site.ReachableRoutes].
+// ReachableRoutes implements [backhand/proxy.Settings.ReachableRoutes].
 //
 // For each terminal route, it looks up the most general request that the route matches. If a rule
 // stops that request, it narrows the request to each overlapping route in search of an exception.

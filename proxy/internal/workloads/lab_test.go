@@ -194,14 +194,14 @@ func (w *workloadRun) newChain() *candidacy.Chain {
 
 // startAgent starts an agent that acts as a member, as a front, or as both.
 func (w *workloadRun) startAgent(name, addr string, s *modelServer, isFront bool, seed uint64) *modelAgent {
-	a, site := &modelAgent{server: s, live: node.NewLiveSet()}, &proxy.Site{}
+	a, site := &modelAgent{server: s, live: node.NewLiveSet()}, &proxy.Settings{}
 	if s != nil && w.announce {
-		w.addNode(name, s.addr).Direct = true // the node reports its meter, but requests bypass its agent
+		w.addNode(name, s.addr).AnnounceOnly = true // the node reports its meter, but requests bypass its agent
 		return a
 	}
 	if s != nil {
 		site.Origins = []*proxy.Origin{{
-			Farm: "web", URL: &url.URL{Scheme: "http", Host: s.addr}, Meter: s.meter, Reach: proxy.Reach{Conns: s.connections},
+			Farm: "web", URL: &url.URL{Scheme: "http", Host: s.addr}, Meter: s.meter, Conns: proxy.ConnSettings{Conns: s.connections},
 			Ready:         func() (bool, string) { return !a.refused.Load(), "down" },
 			ConnectFailed: func() { a.refused.Store(true); a.beatNow.Store(true) },
 		}}
@@ -240,7 +240,7 @@ func (w *workloadRun) addNode(name, addr string) *node.Node {
 }
 
 // serve serves h at addr until the run ends.
-func (w *workloadRun) serve(addr string, h *proxy.Handler) {
+func (w *workloadRun) serve(addr string, h *proxy.Proxy) {
 	srv, ln := h.NewServer(proxy.ServerConfig{}), w.net.Listen(addr)
 	var wg sync.WaitGroup
 	wg.Go(func() {

@@ -60,7 +60,7 @@ func (g *Guard) Judge(
 		if host == nil || !b.Covers(svc.Farm) {
 			continue
 		}
-		if n.Direct && n.ID != s.Self && b.Step == rollout.Finishing {
+		if n.AnnounceOnly && n.ID != s.Self && b.Step == rollout.Finishing {
 			r.Tunnels += uint32(max(host.Live.Streams(), 0))
 		}
 		if (isOriginDown(host) && !IsAvailable(f, host, now)) || !f.Standing.Fit() {

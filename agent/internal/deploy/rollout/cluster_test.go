@@ -23,7 +23,7 @@ type modelNode struct {
 	farms     []string
 	unhealthy []string
 	drained   bool // by hand
-	side      int // of a partition
+	side      int  // of a partition
 	host      *Host
 	roster    *Roster
 	table     map[string]modelBeat

@@ -17,10 +17,10 @@ func ClientCertificates(cfg *config.Config) (all []config.Certificate) {
 		}
 	}
 	for i := range cfg.Serve {
-		add(cfg.Serve[i].Reach.Identity.ClientCert)
+		add(cfg.Serve[i].Conns.Identity.ClientCert)
 	}
 	for i := range cfg.Farm {
-		add(cfg.Farm[i].Reach.Identity.ClientCert)
+		add(cfg.Farm[i].Conns.Identity.ClientCert)
 	}
 	return all
 }

@@ -91,9 +91,9 @@ func ClearText(g *config.Gossip, members []*node.Member, localNetworks func() []
 			return ok && network.Contains(n.Addr.Addr().AsSlice())
 		}
 		switch {
-		case g.ClearText, n.TLS, g.TLS && !n.Direct:
+		case g.ClearText, n.TLS, g.TLS && !n.AnnounceOnly:
 		case !node.IsPublicAddr(n.Addr.Addr()), slices.ContainsFunc(localNetworks(), containsNode):
-		case n.Direct:
+		case n.AnnounceOnly:
 			webServers = append(webServers, n.Name+" at "+n.Addr.String())
 		default:
 			agents = append(agents, n.Name+" at "+n.Addr.String())

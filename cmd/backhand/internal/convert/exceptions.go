@@ -65,7 +65,7 @@ func canRefuse(route *table) bool {
 	return route.get("answer") >= "400" || slices.ContainsFunc([]string{"allow", "deny", "users", "client_cert", authURLKey, "rate"}, has)
 }
 
-func (c *converter) compileSite() (*proxy.Site, error) {
+func (c *converter) compileSite() (*proxy.Settings, error) {
 	site, err := c.parsed.Site()
 	if err != nil {
 		return nil, err

@@ -126,7 +126,7 @@ func waitForSites(ctx context.Context, probes []siteProbe, at endpoint) error {
 
 // followHomePage returns the target at which the redirects of a site's home page end, or "" if they
 // leave the site or do not end. loops is set if a page redirects to itself with HTTPS.
-func followHomePage(ctx context.Context, origin healthcheck.OriginConfig) (target string, loops bool) {
+func followHomePage(ctx context.Context, origin healthcheck.Config) (target string, loops bool) {
 	const maxRedirects = 4
 	ctx, cancel := context.WithTimeout(ctx, checkSearchTimeout)
 	defer cancel()
@@ -167,7 +167,7 @@ func checkOrigin(ctx context.Context, origin *url.URL, domains ...string) error 
 	}
 	for _, site := range siteURLs("http", names) {
 		host := strings.Trim(strings.TrimPrefix(site, "http:"), "/")
-		if _, loops := followHomePage(ctx, healthcheck.OriginConfig{URL: origin, Host: host}); loops {
+		if _, loops := followHomePage(ctx, healthcheck.Config{URL: origin, Host: host}); loops {
 			return fmt.Errorf("the origin %v redirects %s to HTTPS, which would never end behind "+
 				"a load balancer", origin, site)
 		}

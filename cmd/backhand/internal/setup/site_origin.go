@@ -20,7 +20,7 @@ var errNoAgent = errors.New("no agent runs here yet")
 
 // findOrigin returns where setup can request the pages of a site with that farm and name: at a web
 // server in the file, or else through the running agent.
-func (w *wizard) findOrigin(farm, name string) (healthcheck.OriginConfig, error) {
+func (w *wizard) findOrigin(farm, name string) (healthcheck.Config, error) {
 	origin := w.origins[farm]
 	if serve := findServe(w.parsed, farm); serve != nil {
 		origin.URL = serve.Origin
@@ -39,20 +39,20 @@ func (w *wizard) findOrigin(farm, name string) (healthcheck.OriginConfig, error)
 
 // findListener returns a listener of the running agent that passes a site's requests to its farm.
 // It prefers HTTPS, as the agent's own requests do.
-func (w *wizard) findListener(name string) (healthcheck.OriginConfig, error) {
+func (w *wizard) findListener(name string) (healthcheck.Config, error) {
 	if _, err := w.env.View(w.ctx, w.opt.ConfigPath); err != nil || w.original == nil {
-		return healthcheck.OriginConfig{}, errNoAgent
+		return healthcheck.Config{}, errNoAgent
 	}
 	ctx, cancel := context.WithTimeout(w.ctx, checkSearchTimeout)
 	defer cancel()
 	listeners := slices.DeleteFunc(slices.Clone(w.parsed.Listen), func(l config.Listen) bool { return l.NoClients || l.Port() == 0 })
-	var origins []healthcheck.OriginConfig
+	var origins []healthcheck.Config
 	for _, l := range listeners {
 		host, port, _ := net.SplitHostPort(l.Address)
 		if addr, err := netip.ParseAddr(host); err != nil || addr.IsUnspecified() {
 			host = loopback.String()
 		}
-		origin := healthcheck.OriginConfig{URL: &url.URL{Scheme: "http", Host: net.JoinHostPort(host, port)}, Host: name}
+		origin := healthcheck.Config{URL: &url.URL{Scheme: "http", Host: net.JoinHostPort(host, port)}, Host: name}
 		if !l.TLS() {
 			origins = append(origins, origin)
 			continue
@@ -75,5 +75,5 @@ func (w *wizard) findListener(name string) (healthcheck.OriginConfig, error) {
 			return origin, nil
 		}
 	}
-	return healthcheck.OriginConfig{}, why
+	return healthcheck.Config{}, why
 }

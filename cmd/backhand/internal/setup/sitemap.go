@@ -25,7 +25,7 @@ const (
 )
 
 // newSitemapReader returns a handler that serves no clients, and has the memory of this host.
-func newSitemapReader(site *proxy.Site) *proxy.Handler {
+func newSitemapReader(site *proxy.Settings) *proxy.Proxy {
 	empty := node.NewSnapshot(node.Parts{Live: node.NewLiveSet()})
 	h := proxy.New(proxy.Config{Snapshot: func() *node.Snapshot { return empty }}, site)
 	var host unix.Sysinfo_t

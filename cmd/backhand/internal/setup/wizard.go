@@ -25,7 +25,7 @@ import (
 // Run sets up this host. It returns the errors of env's functions unchanged.
 func Run(ctx context.Context, opt Options, env Env) error {
 	w := &wizard{ctx: ctx, opt: opt, env: env, out: env.Stdout, startServices: opt.Start || opt.Move}
-	w.newFiles, w.origins = map[string]string{}, map[string]healthcheck.OriginConfig{}
+	w.newFiles, w.origins = map[string]string{}, map[string]healthcheck.Config{}
 	if opt.changesFile() {
 		return w.amend()
 	}
@@ -71,14 +71,14 @@ type wizard struct {
 	included      map[string]configText // the existing files that it includes, as edited
 	siteFile      string                // of a new site; it is in newFiles
 	parsed        *config.Config
-	newFiles      map[string]string              // contents of the further files to create, by path
-	origins       map[string]healthcheck.OriginConfig // the web servers that were inspected, by farm
-	givenSecret   string                         // the ACME secret that came with the keys, if any
-	givenDNSKey   string                         // likewise
-	generatedKey  bool                           // the key is new, so this is the first host
-	runningPeers  []netip.Addr                   // the other hosts whose beats arrive
-	move          *webServerMove                 // nil if no move is needed or possible
-	moveErr       error                          // why the web server must be moved by hand
+	newFiles      map[string]string             // contents of the further files to create, by path
+	origins       map[string]healthcheck.Config // the web servers that were inspected, by farm
+	givenSecret   string                        // the ACME secret that came with the keys, if any
+	givenDNSKey   string                        // likewise
+	generatedKey  bool                          // the key is new, so this is the first host
+	runningPeers  []netip.Addr                  // the other hosts whose beats arrive
+	move          *webServerMove                // nil if no move is needed or possible
+	moveErr       error                         // why the web server must be moved by hand
 	moveApproved  bool
 	startServices bool
 	originEdits   []*originEdit // those that have been applied

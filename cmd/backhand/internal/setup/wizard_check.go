@@ -44,7 +44,7 @@ func (w *wizard) chooseChecks() error {
 		case serve.Farm != w.config.Farm || w.config.Origin == "":
 			continue // from an included file
 		}
-		origin, address := healthcheck.OriginConfig{URL: serve.Origin}, node.HostPort(serve.Origin)
+		origin, address := healthcheck.Config{URL: serve.Origin}, node.HostPort(serve.Origin)
 		if w.move != nil {
 			address = w.move.CurrentEndpoint().HTTP
 			if isHTTPS {
@@ -63,7 +63,7 @@ func (w *wizard) chooseChecks() error {
 }
 
 // chooseCheck sets the check of an origin, and finds its cookies. sites are the web server's names.
-func (w *wizard) chooseCheck(check *healthCheck, farm string, origin healthcheck.OriginConfig, sites []string) {
+func (w *wizard) chooseCheck(check *healthCheck, farm string, origin healthcheck.Config, sites []string) {
 	domains := w.config.Domains
 	isOtherSite := func(name string) bool { return !slices.Contains(domains, name) }
 	if own := slices.DeleteFunc(slices.Clone(sites), isOtherSite); len(own) > 0 && !w.config.ServesOtherNames {
@@ -85,10 +85,10 @@ func (w *wizard) chooseCheck(check *healthCheck, farm string, origin healthcheck
 // chooseServerCheck adds a health check that all static servers pass.
 func (w *wizard) chooseServerCheck() {
 	members := w.parsed.Farm[0].Member
-	check := findCheck(w.ctx, healthcheck.OriginConfig{URL: members[0].URL}, nil, w.parsed.ACME.Names...)
-	w.checkLoginPages(healthcheck.OriginConfig{URL: members[0].URL, Host: check.Host})
+	check := findCheck(w.ctx, healthcheck.Config{URL: members[0].URL}, nil, w.parsed.ACME.Names...)
+	w.checkLoginPages(healthcheck.Config{URL: members[0].URL, Host: check.Host})
 	for _, m := range members {
-		if check.Path == "" || !passesCheck(w.ctx, healthcheck.OriginConfig{URL: m.URL, Check: check.Path, Host: check.Host}) {
+		if check.Path == "" || !passesCheck(w.ctx, healthcheck.Config{URL: m.URL, Check: check.Path, Host: check.Host}) {
 			fmt.Fprintf(w.out, "\nHealth check for the servers: found no page that %s passes.\nThe agent will "+
 				"only connect. Set check in [[farm]], so that it notices a broken application.\n", m.Name)
 			return
@@ -131,7 +131,7 @@ func describeCheck(c healthCheck) string {
 // findCheck returns a check that the origin passes, or the zero value. If the web server has named
 // sites, it tries only those, because the default site is then rarely the application. Otherwise it
 // begins with the domains.
-func findCheck(ctx context.Context, origin healthcheck.OriginConfig, sites []string, domains ...string) healthCheck {
+func findCheck(ctx context.Context, origin healthcheck.Config, sites []string, domains ...string) healthCheck {
 	ctx, cancel := context.WithTimeout(ctx, checkSearchTimeout/2+checkTrials*pageTrialTimeout)
 	defer cancel()
 	hosts := sites
@@ -175,7 +175,7 @@ func findCheck(ctx context.Context, origin healthcheck.OriginConfig, sites []str
 }
 
 // findHealthPage returns a health page that passes and differs from a missing page, or "".
-func findHealthPage(ctx context.Context, origin healthcheck.OriginConfig, hosts []string) (path, host string) {
+func findHealthPage(ctx context.Context, origin healthcheck.Config, hosts []string) (path, host string) {
 	ctx, cancel := context.WithTimeout(ctx, checkSearchTimeout/2) // leaves time for the home page
 	defer cancel()
 	for _, origin.Check = range healthPaths {
@@ -192,7 +192,7 @@ func findHealthPage(ctx context.Context, origin healthcheck.OriginConfig, hosts 
 
 // fetchPageKind returns the status and content type of a check's page, or "" without a response.
 // The body is of no use for a comparison, because it may contain the path or a nonce.
-func fetchPageKind(ctx context.Context, cfg healthcheck.OriginConfig) string {
+func fetchPageKind(ctx context.Context, cfg healthcheck.Config) string {
 	res, err := fetchHeaders(ctx, cfg, &url.URL{Path: cfg.Check})
 	if err != nil {
 		return ""
@@ -201,7 +201,7 @@ func fetchPageKind(ctx context.Context, cfg healthcheck.OriginConfig) string {
 }
 
 // fetchHeaders is like fetchPage, and closes the body.
-func fetchHeaders(ctx context.Context, cfg healthcheck.OriginConfig, target *url.URL) (*http.Response, error) {
+func fetchHeaders(ctx context.Context, cfg healthcheck.Config, target *url.URL) (*http.Response, error) {
 	res, err := fetchPage(ctx, cfg, target)
 	if err != nil {
 		return nil, err
@@ -210,7 +210,7 @@ func fetchHeaders(ctx context.Context, cfg healthcheck.OriginConfig, target *url
 }
 
 // fetchPage requests the path and query of target from an origin.
-func fetchPage(ctx context.Context, cfg healthcheck.OriginConfig, target *url.URL) (*http.Response, error) {
+func fetchPage(ctx context.Context, cfg healthcheck.Config, target *url.URL) (*http.Response, error) {
 	if cfg.Dial == nil {
 		cfg.Dial = new(net.Dialer).DialContext
 	}
@@ -235,13 +235,13 @@ func fetchPage(ctx context.Context, cfg healthcheck.OriginConfig, target *url.UR
 }
 
 // passesCheck tries a check with the code that the agent uses.
-func passesCheck(ctx context.Context, cfg healthcheck.OriginConfig) bool {
+func passesCheck(ctx context.Context, cfg healthcheck.Config) bool {
 	timeout := checkTrialTimeout
 	if (healthCheck{Path: cfg.Check}).IsOrdinaryPage() {
 		timeout = pageTrialTimeout
 	}
 	cfg.Timeout, cfg.Fall = cmp.Or(cfg.Timeout, timeout), 1
-	origin, err := healthcheck.NewOrigin(cfg)
+	origin, err := healthcheck.New(cfg)
 	if err != nil {
 		return false
 	}

@@ -68,7 +68,7 @@ func TestSetupWritesOnlyChecksThatPass(t *testing.T) {
 				}
 				fmt.Fprintf(conn, "HTTP/1.1 %d X\r\nContent-Length: 0\r\n%s\r\n\r\n", status, header)
 			}
-			origin := healthcheck.OriginConfig{URL: &url.URL{Scheme: "http", Host: "127.0.0.1:8080"}}
+			origin := healthcheck.Config{URL: &url.URL{Scheme: "http", Host: "127.0.0.1:8080"}}
 			origin.Dial = func(context.Context, string, string) (net.Conn, error) {
 				client, server := net.Pipe()
 				go serve(server)

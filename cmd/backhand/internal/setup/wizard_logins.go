@@ -15,7 +15,7 @@ const (
 )
 
 // checkLoginPages warns about an application that does not know that its visitors use HTTPS.
-func (w *wizard) checkLoginPages(origin healthcheck.OriginConfig) {
+func (w *wizard) checkLoginPages(origin healthcheck.Config) {
 	if len(w.config.Domains) == 0 {
 		return
 	}
@@ -27,7 +27,7 @@ func (w *wizard) checkLoginPages(origin healthcheck.OriginConfig) {
 
 // findLoginLoop follows the redirects of the home page and the usual login pages. It returns a path
 // that redirects to itself with HTTPS, or "".
-func findLoginLoop(ctx context.Context, origin healthcheck.OriginConfig) (loop string) {
+func findLoginLoop(ctx context.Context, origin healthcheck.Config) (loop string) {
 	ctx, cancel := context.WithTimeout(ctx, loginSearchTimeout)
 	defer cancel()
 	for _, path := range []string{"/", "/login", "/wp-login.php"} {

@@ -21,7 +21,7 @@ const (
 
 // findCheckPages returns the home page and some working pages of different kinds from the origin's
 // sitemap, or nil if it finds none.
-func findCheckPages(ctx context.Context, origin healthcheck.OriginConfig) []string {
+func findCheckPages(ctx context.Context, origin healthcheck.Config) []string {
 	ctx, cancel := context.WithTimeout(ctx, checkSearchTimeout)
 	defer cancel()
 	pages := append([]string{"/"}, findPages(ctx, origin, maxAddedPages, nil, nil)...)
@@ -32,7 +32,7 @@ func findCheckPages(ctx context.Context, origin healthcheck.OriginConfig) []stri
 }
 
 // findPages returns up to n working pages from the origin's sitemap; see [proxy.PageSample.Pick].
-func findPages(ctx context.Context, origin healthcheck.OriginConfig, n int, kept, dead []string) []string {
+func findPages(ctx context.Context, origin healthcheck.Config, n int, kept, dead []string) []string {
 	sample := proxy.SamplePages(func(file *url.URL) (*http.Response, error) { return fetchPage(ctx, origin, file) })
 	candidates := sample.Pick(kept, dead)
 	// The home page shows which candidates merely lead there.
@@ -50,7 +50,7 @@ func (w *wizard) replaceDeadPages(farm string) error {
 	}
 	ctx, cancel := context.WithTimeout(w.ctx, sitemapTimeout)
 	defer cancel()
-	origin := healthcheck.OriginConfig{URL: serve.Origin, Host: serve.CheckHost}
+	origin := healthcheck.Config{URL: serve.Origin, Host: serve.CheckHost}
 	for _, site := range w.parsed.Sites {
 		if site.Farm == farm {
 			origin.Host = cmp.Or(origin.Host, cmp.Or(site.ExactNames()...))

@@ -40,7 +40,7 @@ func TestCheckPagesAreOfDifferentKinds(t *testing.T) {
 	}))
 	defer server.Close()
 	origin, _ := url.Parse(server.URL)
-	got := findCheckPages(t.Context(), healthcheck.OriginConfig{URL: origin})
+	got := findCheckPages(t.Context(), healthcheck.Config{URL: origin})
 	if want := []string{"/", "/2025/a/", "/about/", "/tag/%C3%A9/", "/?p=1&q=2"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
@@ -61,8 +61,8 @@ func TestSetupAsksForPagesWithoutASitemap(t *testing.T) {
 		t.Cleanup(server.Close)
 		origin, _ := url.Parse(server.URL)
 		var out strings.Builder
-		w := &wizard{ctx: t.Context(), out: &out, origins: map[string]healthcheck.OriginConfig{}}
-		w.chooseCheck(&w.config.Check, "web", healthcheck.OriginConfig{URL: origin}, nil)
+		w := &wizard{ctx: t.Context(), out: &out, origins: map[string]healthcheck.Config{}}
+		w.chooseCheck(&w.config.Check, "web", healthcheck.Config{URL: origin}, nil)
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("a sitemap with status %d: want %q in:\n%s", status, want, &out)
 		}

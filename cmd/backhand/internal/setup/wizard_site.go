@@ -218,8 +218,8 @@ func usesImplicitOrigin(cfg *config.Config) bool {
 	return len(cfg.Serve) == 1 && !cfg.Serve[0].Default && !slices.ContainsFunc(cfg.Route, takesAll)
 }
 
-func (w *wizard) siteOrigin() healthcheck.OriginConfig {
-	return healthcheck.OriginConfig{URL: findServe(w.parsed, w.config.Farm).Origin}
+func (w *wizard) siteOrigin() healthcheck.Config {
+	return healthcheck.Config{URL: findServe(w.parsed, w.config.Farm).Origin}
 }
 
 // chooseSiteCheck tries only the site's own names, because its web server may have other sites.

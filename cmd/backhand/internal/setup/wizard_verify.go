@@ -112,7 +112,7 @@ func (w *wizard) verifyEdge(e edgeConfig) error {
 	if !e.Cloudflare {
 		return nil
 	}
-	if idle := new(cfg.Proxy.Site).KeepAlive; idle < cloudflareIdle {
+	if idle := new(cfg.Proxy.Settings).KeepAlive; idle < cloudflareIdle {
 		fmt.Fprintf(w.out, "proxy.idle (%s) stays %v. Cloudflare can then get errors on the connections that it reuses; %v avoids that.\n",
 			w.original.locate("proxy.idle"), idle, cloudflareIdle)
 	}

@@ -32,7 +32,7 @@ var (
 // returns nil unless that is a local nginx or Apache. With an error, only the server is set.
 func planOriginEdit(ctx context.Context, serve config.Serve) (*originEdit, error) {
 	origin, isLocal := parseLocalOrigin(serve.Origin)
-	if !isLocal || serve.Reach.SendProxy != 0 {
+	if !isLocal || serve.Conns.SendProxy != 0 {
 		return nil, nil
 	}
 	process, isVisible := origin.findProcess()
@@ -59,7 +59,7 @@ func planOriginEdit(ctx context.Context, serve config.Serve) (*originEdit, error
 func findHiddenServer(ctx context.Context, origin *url.URL) (*originEdit, error) {
 	ctx, cancel := context.WithTimeout(ctx, checkSearchTimeout)
 	defer cancel()
-	res, err := fetchHeaders(ctx, healthcheck.OriginConfig{URL: origin}, &url.URL{Path: missingPath})
+	res, err := fetchHeaders(ctx, healthcheck.Config{URL: origin}, &url.URL{Path: missingPath})
 	if err != nil {
 		return nil, nil
 	}

@@ -33,7 +33,7 @@ import (
 	"backhand/proxy/internal/spool"
 )
 
-// Config holds the settings of a Handler that a reload does not change.
+// Config holds the settings of a Proxy that a reload does not change.
 type Config struct {
 	Self     node.ID
 	Snapshot func() *node.Snapshot // returns the current cluster state, never nil; required
@@ -70,13 +70,13 @@ type Config struct {
 	Seed func() uint64    // seeds each decision; nil: math/rand/v2.Uint64
 }
 
-// Handler proxies the requests of any number of Servers. Its only background goroutines are
+// Proxy proxies the requests of any number of Servers. Its only background goroutines are
 // requests for copies, which count as in flight.
-type Handler struct {
+type Proxy struct {
 	cfg             Config
 	site            atomic.Pointer[site]
-	bans            atomic.Pointer[filter.Rule] // nil without bans
-	agentClientTLS  atomic.Pointer[Reach]       // see SetAgentTLS
+	bans            atomic.Pointer[filter.Rule]  // nil without bans
+	agentClientTLS  atomic.Pointer[ConnSettings] // see SetAgentTLS
 	agentServerTLS  atomic.Pointer[tls.Config]
 	releaseObserver atomic.Pointer[ReleaseObserver] // nil outside deployments
 	restarting      atomic.Pointer[[]string]        // see SetRestarting; nil for none
@@ -120,7 +120,7 @@ type Handler struct {
 }
 
 // New returns a handler.
-func New(cfg Config, s *Site) *Handler {
+func New(cfg Config, s *Settings) *Proxy {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
@@ -133,7 +133,7 @@ func New(cfg Config, s *Site) *Handler {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	h := &Handler{cfg: cfg, pseudonym: headers.Pseudonym(cfg.Self), memory: memory.NewBudget(0)}
+	h := &Proxy{cfg: cfg, pseudonym: headers.Pseudonym(cfg.Self), memory: memory.NewBudget(0)}
 	if cfg.Node == nil {
 		h.cfg.Node = func(id node.ID) *node.Node { return h.cfg.Snapshot().Node(id) }
 	}
@@ -164,7 +164,7 @@ func New(cfg Config, s *Site) *Handler {
 
 // SetSite applies a new configuration. Requests in flight keep the old one. Connections to members
 // are kept if their settings are unchanged.
-func (h *Handler) SetSite(s *Site) {
+func (h *Proxy) SetSite(s *Settings) {
 	next := newSite(s)
 	next.shared = newFilterSite(s, h.site.Load(), h.rates, h.cfg.Now())
 	h.site.Swap(next).pruneRetainedFarms(h.cfg.Snapshot())
@@ -207,14 +207,14 @@ func (f *inFlightCounter) wait(ctx context.Context) error {
 
 // InFlight returns the number of requests in flight, including tunnels but not the status page.
 // A request remains in flight while the rest of its upload is discarded.
-func (h *Handler) InFlight() int { return int(h.inFlight.n.Load()) }
+func (h *Proxy) InFlight() int { return int(h.inFlight.n.Load()) }
 
 // Tunnels returns how many of the requests in flight are upgraded connections, such as WebSockets.
-func (h *Handler) Tunnels() int { return int(h.tunnels.Load()) }
+func (h *Proxy) Tunnels() int { return int(h.tunnels.Load()) }
 
 // HasOnlyIdleStreams reports whether clients have requests in flight, and all are tunnels or event
 // streams without a steady flow of data.
-func (h *Handler) HasOnlyIdleStreams() bool {
+func (h *Proxy) HasOnlyIdleStreams() bool {
 	streams := int(h.tunnels.Load() + h.idleEvents.Load())
 	isFlowing := h.cfg.Now().Sub(time.UnixMilli(h.tunnelFlowAt.Load())) <= 2*maxFlowGap
 	return streams > 0 && streams >= h.InFlight()-int(h.fetches.Load()) && !isFlowing
@@ -223,7 +223,7 @@ func (h *Handler) HasOnlyIdleStreams() bool {
 // Drain waits until InFlight is zero or ctx ends, and then closes idle connections to members. The
 // error says how many requests remain. The caller must stop new requests. Drain does not wait for
 // the status page, which may stay open indefinitely.
-func (h *Handler) Drain(ctx context.Context) error {
+func (h *Proxy) Drain(ctx context.Context) error {
 	h.copies.CancelFetches()
 	err := h.inFlight.wait(ctx)
 	h.pools.CloseIdle()
@@ -231,7 +231,7 @@ func (h *Handler) Drain(ctx context.Context) error {
 }
 
 // Findings returns the current findings.
-func (h *Handler) Findings() (out []finding.Finding) {
+func (h *Proxy) Findings() (out []finding.Finding) {
 	g, now := h.site.Load().shared, h.cfg.Now()
 	if addr, since, ok := g.ProxyDetector.Detected(now); ok {
 		problem := fmt.Sprintf("most rate-limited requests come from %v, which sends X-Forwarded-For, "+
@@ -257,7 +257,7 @@ const (
 )
 
 // logLimited logs an event that network input can trigger at any rate. msg must be a constant.
-func (h *Handler) logLimited(level slog.Level, msg string, args ...any) {
+func (h *Proxy) logLimited(level slog.Level, msg string, args ...any) {
 	ctx := context.Background()
 	if !h.cfg.Log.Enabled(ctx, level) {
 		return

@@ -26,9 +26,9 @@ import (
 	"backhand/proxy/route"
 )
 
-// Site is the immutable configuration that a reload replaces. Zero values of Tries and the timeouts
+// Settings is the immutable configuration that a reload replaces. Zero values of Tries and the timeouts
 // select defaults such as [DefaultTries].
-type Site struct {
+type Settings struct {
 	Routes  *Routes   // nil: none
 	Origins []*Origin // the local origins, at most one per farm
 
@@ -83,9 +83,9 @@ type Site struct {
 
 	Tracing *Tracing // nil: no spans, and trace headers pass unchanged
 
-	Agents    Reach            // for connections to other agents
-	Physicals map[string]Reach // by farm
-	Protocols []string         // allowed Upgrade protocols; nil: [DefaultProtocols]
+	Agents    ConnSettings            // for connections to other agents
+	Physicals map[string]ConnSettings // by farm
+	Protocols []string                // allowed Upgrade protocols; nil: [DefaultProtocols]
 	// UsesH2C says that some origin or physical has an h2c URL. [Room.StreamMemory] then admits a
 	// request only if there is also memory for its stream to such a server.
 	UsesH2C bool
@@ -126,16 +126,16 @@ type Site struct {
 	BufferTotal int64  // bytes on disk in total. 0: DefaultBufferTotal
 }
 
-// site is a compiled Site.
+// site is the compiled form of Settings.
 type site struct {
-	Site
+	Settings
 	defaultOrigin    *Origin // serves requests without a route; may be nil
 	table            *router.Table
 	normalStatusPath string // StatusPath after urlpath.Normal; "": no status page
 	http2            stream.Limits
-	agentLimits      h1.Limits         // for headers from other agents
-	reachByFarm      map[string]*Reach // for physicals
-	defaultReach     Reach             // for physicals without settings
+	agentLimits      h1.Limits                // for headers from other agents
+	reachByFarm      map[string]*ConnSettings // for physicals
+	defaultReach     ConnSettings             // for physicals without settings
 
 	retainedFarms *atomic.Pointer[map[string]*node.Farm] // see KeepFarms
 
@@ -159,7 +159,7 @@ type site struct {
 	filtersCookies bool                           // some cookies are withheld from members
 }
 
-// Defaults for Site.
+// Defaults for Settings.
 const (
 	DefaultMaxStreams   = stream.DefaultMaxStreams
 	DefaultBufferMax    = 1 << 30
@@ -176,11 +176,11 @@ const (
 	DefaultClientIdle = time.Minute
 )
 
-// DefaultProtocols returns the default of Site.Protocols.
+// DefaultProtocols returns the default of Settings.Protocols.
 func DefaultProtocols() []string { return []string{"websocket"} }
 
-func newSite(s *Site) *site {
-	st := &site{Site: *s, listeners: newListeners(s), retainedFarms: new(atomic.Pointer[map[string]*node.Farm])}
+func newSite(s *Settings) *site {
+	st := &site{Settings: *s, listeners: newListeners(s), retainedFarms: new(atomic.Pointer[map[string]*node.Farm])}
 	st.rules = router.OuterRules("proxy", route.Route{Rules: route.Rules{Responses: s.Responses}})
 	st.statusRules = router.OuterRules("status", route.Route{Rules: route.Rules{Users: s.StatusUsers}})
 	st.ClientHeader = strings.ToLower(s.ClientHeader)
@@ -200,11 +200,11 @@ func newSite(s *Site) *site {
 	if s.Status != nil && s.StatusPath != "" {
 		st.normalStatusPath = urlpath.Normalize(s.StatusPath)
 	}
-	st.http2 = http2Limits(&st.Site)
+	st.http2 = http2Limits(&st.Settings)
 	st.agentLimits = hop.HeaderLimits(s.Limits)
-	st.reachByFarm = map[string]*Reach{}
+	st.reachByFarm = map[string]*ConnSettings{}
 	for farm, r := range s.Physicals {
-		if r != (Reach{Queue: DefaultQueue, Idle: DefaultIdle}) { // equivalent to defaultReach
+		if r != (ConnSettings{Queue: DefaultQueue, Idle: DefaultIdle}) { // equivalent to defaultReach
 			st.reachByFarm[farm] = &r
 		}
 	}
@@ -221,7 +221,7 @@ func newSite(s *Site) *site {
 }
 
 // findDefaultOrigin returns the origin that serves the requests without a route, or nil.
-func (s *Site) findDefaultOrigin() (found *Origin) {
+func (s *Settings) findDefaultOrigin() (found *Origin) {
 	for _, o := range s.Origins {
 		if o.Default || len(s.Origins) == 1 {
 			found = o
@@ -231,8 +231,8 @@ func (s *Site) findDefaultOrigin() (found *Origin) {
 }
 
 // newTable returns the router's view of the site. Analyses assume a status page even without
-// Site.Status.
-func (s *Site) newTable(hasStatusPage bool) *router.Table {
+// Settings.Status.
+func (s *Settings) newTable(hasStatusPage bool) *router.Table {
 	c := router.Config{Routes: s.Routes.compiled(), Fallbacks: s.Fallbacks, TrustsProxies: len(s.Trusted) > 0}
 	c.ListsAllNames = s.ListsAllNames
 	if o := s.findDefaultOrigin(); o != nil {
@@ -261,7 +261,7 @@ func (s *site) origin(farm string) *Origin {
 }
 
 // physicalsReach returns the connection settings for a farm's physicals.
-func (s *site) physicalsReach(farm string) *Reach {
+func (s *site) physicalsReach(farm string) *ConnSettings {
 	if r := s.reachByFarm[farm]; r != nil {
 		return r
 	}
@@ -287,7 +287,7 @@ func (s *site) serveStatusPage(page http.Handler, w http.ResponseWriter, r *http
 // KeepFarms lets requests of the current site keep using the current farms after a snapshot drops
 // them. Call it before a reload removes farms, so that the snapshot can change before SetSite
 // without any request seeing routes and farms that do not match.
-func (h *Handler) KeepFarms() {
+func (h *Proxy) KeepFarms() {
 	retained := map[string]*node.Farm{}
 	for _, f := range h.cfg.Snapshot().Farms {
 		retained[f.Name] = f
@@ -327,11 +327,11 @@ type Origin struct {
 	// header timeout, which is also the maximum.
 	QueueTimeout time.Duration
 
-	Reach Reach
+	Conns ConnSettings
 }
 
-// Reach holds the connection settings for an origin, a farm's physicals, or other agents.
-type Reach struct {
+// ConnSettings holds the connection settings for an origin, a farm's physicals, or other agents.
+type ConnSettings struct {
 	TLS *tls.Config // for https members; nil: system roots and the name in the address
 	// ProxyProtocol is the PROXY protocol version to send: 1, 2, or 0 for none. Such a connection
 	// serves only one client connection.
