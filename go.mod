@@ -35,7 +35,7 @@ require (
 	github.com/xrash/smetrics v0.0.0-20240521201337-686a1a2994c1 // string similarity, to suggest a mistyped command, flag, setting, node or farm
 	go.opentelemetry.io/otel v1.48.0 // tracing: attributes and status codes of spans
 	go.opentelemetry.io/otel/exporters/otlp/otlptrace/otlptracehttp v1.48.0 // tracing: OTLP/HTTP export, with the OTEL_EXPORTER_OTLP variables
-	go.opentelemetry.io/otel/sdk v1.48.0 // tracing: builds the spans of sampled requests; only agent/internal/tracing imports it
+	go.opentelemetry.io/otel/sdk v1.48.0 // tracing: builds the spans of sampled requests; only agent/internal/report/tracing imports it
 	go.opentelemetry.io/otel/trace v1.48.0 // tracing: span contexts and tracestate
 	go4.org/netipx v0.0.0-20260823151212-3075585bcbeb // IP address sets for allow and deny rules
 	golang.org/x/crypto v0.59.0 // XChaCha20-Poly1305 to encrypt beats; cryptobyte to parse farm notes

@@ -15,7 +15,7 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/control"
-	"backhand/agent/internal/listeners"
+	"backhand/agent/internal/process/listeners"
 	"backhand/gossip/node"
 	"backhand/proxy"
 )

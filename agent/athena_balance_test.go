@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"backhand/status/athena"
+	"backhand/agent/athena"
 )
 
 // countChoices sends n queries to the Athena API and returns how often each member was chosen.

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"testing"
 
-	"backhand/agent/internal/listeners"
+	"backhand/agent/internal/process/listeners"
 )
 
 // proxyAllConfig configures a load balancer that proxies every request.

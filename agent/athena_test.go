@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"backhand/agent/internal/listeners"
+	"backhand/agent/internal/process/listeners"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 )

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"backhand/agent/control"
-	"backhand/agent/internal/bans"
+	"backhand/agent/internal/cluster/bans"
 	"backhand/gossip/node"
 )
 

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/component"
+	"backhand/agent/internal/process/component"
 	"backhand/agent/internal/report/diagnose"
 	"backhand/gossip/finding"
 	"backhand/gossip/pace"

@@ -12,14 +12,14 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/acme"
-	"backhand/agent/internal/channel"
+	"backhand/agent/internal/certs/acme"
 	"backhand/agent/internal/cluster"
-	"backhand/agent/internal/component"
-	"backhand/agent/internal/dns01"
-	"backhand/agent/internal/hostnet"
+	"backhand/agent/internal/cluster/channel"
+	"backhand/agent/internal/failover/dnszone"
+	"backhand/agent/internal/process/component"
+	"backhand/agent/internal/process/hostnet"
+	"backhand/agent/internal/process/upgrade"
 	"backhand/agent/internal/report/diagnose"
-	"backhand/agent/internal/upgrade"
 	"backhand/gossip"
 	"backhand/gossip/doctor"
 	"backhand/gossip/finding"
@@ -135,7 +135,7 @@ func (c *acmeComponent) Prepare(_, cfg *config.Config) (component.Change, error)
 			files = append(files, acme.File{Cert: f.Cert, Key: f.Key, Pair: &f.Pair})
 		}
 	}
-	var solver *dns01.Solver
+	var solver *dnszone.Solver
 	if x.DNS.Provider != "" {
 		solver = newDNSSolver(x.DNS, c.agent.network)
 	}
@@ -154,18 +154,18 @@ func (c *acmeComponent) Prepare(_, cfg *config.Config) (component.Change, error)
 }
 
 // newDNSSolver returns a solver without a provider if this host has no DNS credentials.
-func newDNSSolver(d config.ACMEDNS, network hostnet.Network) *dns01.Solver {
-	s := &dns01.Solver{
+func newDNSSolver(d config.ACMEDNS, network hostnet.Network) *dnszone.Solver {
+	s := &dnszone.Solver{
 		Timeout: d.Timeout, Resolvers: d.Resolvers, Dial: network.Dial,
 		PropagationTimeout: d.PropagationTimeout, PropagationDelay: d.PropagationDelay,
 	}
 	switch d.Provider {
 	case "rfc2136":
-		s.Provider = dns01.NewRFC2136(s, d.Server, d.KeyName, d.KeyAlgorithm, d.Key)
+		s.Provider = dnszone.NewRFC2136(s, d.Server, d.KeyName, d.KeyAlgorithm, d.Key)
 	case "cloudflare":
-		s.Provider = dns01.NewCloudflare(d.Key)
+		s.Provider = dnszone.NewCloudflare(d.Key)
 	case "hook":
-		s.Provider = dns01.NewHook(d.Hook)
+		s.Provider = dnszone.NewHook(d.Hook)
 	}
 	return s
 }

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"backhand/agent/internal/component/componenttest"
+	"backhand/agent/internal/process/component/componenttest"
 )
 
 func TestServesChallengesAndRequestsWhileCAIsDown(t *testing.T) {

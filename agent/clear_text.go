@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"backhand/agent/internal/probes"
+	"backhand/agent/internal/health/probes"
 	"backhand/agent/internal/report/diagnose"
 	"backhand/gossip/finding"
 	"backhand/gossip/node"

@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"testing"
 
-	"backhand/agent/internal/component/componenttest"
+	"backhand/agent/internal/process/component/componenttest"
 )
 
 func TestRemovedClientCAAffectsOpenConnections(t *testing.T) {

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"backhand/agent/config"
+	"backhand/agent/internal/cluster/transports"
 	"backhand/agent/internal/deploy"
-	"backhand/agent/internal/transports"
 	"backhand/gossip"
 )
 

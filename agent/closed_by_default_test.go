@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"backhand/agent/internal/component/componenttest"
+	"backhand/agent/internal/process/component/componenttest"
 )
 
 // statusAt sends a GET with the given lines of its head, and returns the status.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"backhand/agent/filecheck"
-	"backhand/agent/internal/component/componenttest"
+	"backhand/agent/internal/process/component/componenttest"
 )
 
 const validUser = "joe:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=\n"

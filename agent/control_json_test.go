@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"backhand/agent/control"
-	"backhand/agent/internal/component"
+	"backhand/agent/internal/process/component"
 )
 
 func TestHandleJSON(t *testing.T) {

@@ -40,166 +40,166 @@ var allowedImports = map[string]string{
 	"candidacy":     "gossip/node",
 	"candidacy/sim": "candidacy gossip/node",
 
-	"proxy": "candidacy gossip/node proxy/h1 proxy/internal/h2 proxy/internal/h3 proxy/internal/rfc7239 proxy/internal/socket proxy/internal/urlpath " +
-		"proxy/internal/failure proxy/internal/h2c proxy/internal/headers proxy/internal/hedging proxy/internal/hop proxy/internal/proxyprotocol proxy/internal/urlmap " +
-		"proxy/internal/classify proxy/internal/compression proxy/errorpage proxy/internal/redirectloop proxy/internal/handshake proxy/internal/overload proxy/internal/reloadpage " +
-		"proxy/internal/filter proxy/internal/filter/* proxy/internal/memory " +
-		"proxy/internal/htpasswd proxy/internal/netset proxy/internal/pool proxy/internal/rate proxy/internal/spool proxy/internal/when " +
-		"proxy/internal/waitqueue proxy/internal/tracecontext proxy/internal/stream proxy/internal/hang proxy/internal/copies proxy/internal/sitemap proxy/route proxy/internal/router",
+	"proxy": "candidacy gossip/node proxy/h1 proxy/internal/codec/h2 proxy/internal/codec/h3 proxy/internal/message/rfc7239 proxy/internal/codec/socket proxy/internal/message/urlpath " +
+		"proxy/internal/message/failure proxy/internal/codec/h2c proxy/internal/message/headers proxy/internal/upstream/hedging proxy/internal/upstream/hop proxy/internal/codec/proxyprotocol proxy/internal/message/urlmap " +
+		"proxy/internal/message/classify proxy/internal/message/compression proxy/errorpage proxy/internal/detect/redirectloop proxy/internal/detect/handshake proxy/internal/detect/overload proxy/internal/message/reloadpage " +
+		"proxy/internal/routing/filter proxy/internal/routing/filter/* proxy/internal/message/memory " +
+		"proxy/internal/routing/htpasswd proxy/internal/routing/netset proxy/internal/upstream/pool proxy/internal/routing/rate proxy/internal/message/spool proxy/internal/routing/when " +
+		"proxy/internal/routing/waitqueue proxy/internal/message/tracecontext proxy/internal/codec/stream proxy/internal/detect/hang proxy/internal/copies proxy/internal/copies/sitemap proxy/route proxy/internal/routing/router",
 	"proxy/h1": "",
 
 	// The router knows neither connections nor the exchange.
-	"proxy/route":           "candidacy gossip/node proxy/errorpage proxy/internal/filter/* proxy/internal/hop",
-	"proxy/internal/router": filterImports + " candidacy proxy/route proxy/internal/filter proxy/internal/filter/* proxy/internal/hop proxy/internal/copies",
+	"proxy/route":                   "candidacy gossip/node proxy/errorpage proxy/internal/routing/filter/* proxy/internal/upstream/hop",
+	"proxy/internal/routing/router": filterImports + " candidacy proxy/route proxy/internal/routing/filter proxy/internal/routing/filter/* proxy/internal/upstream/hop proxy/internal/copies",
 
-	"proxy/internal/h2":      "proxy/internal/stream proxy/h1 proxy/internal/socket",
-	"proxy/internal/h3":      "proxy/h1 proxy/internal/stream proxy/internal/socket",
-	"proxy/internal/stream":  "proxy/h1",
-	"proxy/internal/pool":    "gossip/node proxy/internal/socket",
-	"proxy/internal/rfc7239": "",
-	"proxy/internal/socket":  "",
-	"proxy/internal/spool":   "proxy/internal/socket",
-	"proxy/internal/urlpath": "",
+	"proxy/internal/codec/h2":        "proxy/internal/codec/stream proxy/h1 proxy/internal/codec/socket",
+	"proxy/internal/codec/h3":        "proxy/h1 proxy/internal/codec/stream proxy/internal/codec/socket",
+	"proxy/internal/codec/stream":    "proxy/h1",
+	"proxy/internal/upstream/pool":   "gossip/node proxy/internal/codec/socket",
+	"proxy/internal/message/rfc7239": "",
+	"proxy/internal/codec/socket":    "",
+	"proxy/internal/message/spool":   "proxy/internal/codec/socket",
+	"proxy/internal/message/urlpath": "",
 
-	"proxy/internal/failure":       "proxy/h1 proxy/internal/socket",
-	"proxy/internal/h2c":           "proxy/h1 proxy/internal/failure proxy/internal/headers proxy/internal/pool proxy/internal/socket",
-	"proxy/internal/headers":       "gossip/node proxy/h1 proxy/internal/rfc7239",
-	"proxy/internal/hedging":       "gossip/node",
-	"proxy/internal/hop":           "gossip/node proxy/h1 proxy/internal/failure proxy/internal/headers",
-	"proxy/internal/proxyprotocol": "proxy/internal/headers proxy/internal/socket",
-	"proxy/internal/urlmap":        "gossip/node proxy/h1 proxy/internal/headers proxy/internal/urlpath",
+	"proxy/internal/message/failure":     "proxy/h1 proxy/internal/codec/socket",
+	"proxy/internal/codec/h2c":           "proxy/h1 proxy/internal/message/failure proxy/internal/message/headers proxy/internal/upstream/pool proxy/internal/codec/socket",
+	"proxy/internal/message/headers":     "gossip/node proxy/h1 proxy/internal/message/rfc7239",
+	"proxy/internal/upstream/hedging":    "gossip/node",
+	"proxy/internal/upstream/hop":        "gossip/node proxy/h1 proxy/internal/message/failure proxy/internal/message/headers",
+	"proxy/internal/codec/proxyprotocol": "proxy/internal/message/headers proxy/internal/codec/socket",
+	"proxy/internal/message/urlmap":      "gossip/node proxy/h1 proxy/internal/message/headers proxy/internal/message/urlpath",
 
-	"proxy/internal/compression":  "proxy/h1 proxy/internal/headers proxy/internal/memory",
-	"proxy/errorpage":             "gossip/node proxy/h1 proxy/internal/headers",
-	"proxy/internal/overload":     "gossip/node",
-	"proxy/internal/reloadpage":   "proxy/h1 proxy/internal/classify proxy/errorpage proxy/internal/headers",
-	"proxy/internal/classify":     "gossip/node proxy/h1 proxy/internal/headers",
-	"proxy/internal/handshake":    "",
-	"proxy/internal/redirectloop": "proxy/h1 proxy/internal/headers",
+	"proxy/internal/message/compression": "proxy/h1 proxy/internal/message/headers proxy/internal/message/memory",
+	"proxy/errorpage":                    "gossip/node proxy/h1 proxy/internal/message/headers",
+	"proxy/internal/detect/overload":     "gossip/node",
+	"proxy/internal/message/reloadpage":  "proxy/h1 proxy/internal/message/classify proxy/errorpage proxy/internal/message/headers",
+	"proxy/internal/message/classify":    "gossip/node proxy/h1 proxy/internal/message/headers",
+	"proxy/internal/detect/handshake":    "",
+	"proxy/internal/detect/redirectloop": "proxy/h1 proxy/internal/message/headers",
 
-	"proxy/internal/filter":   filterImports,
-	"proxy/internal/filter/*": filterImports + " proxy/internal/filter proxy/internal/filter/*",
+	"proxy/internal/routing/filter":   filterImports,
+	"proxy/internal/routing/filter/*": filterImports + " proxy/internal/routing/filter proxy/internal/routing/filter/*",
 
-	"proxy/internal/copies":  filterImports + " proxy/internal/filter proxy/internal/sitemap",
-	"proxy/internal/sitemap": "gossip/node",
+	"proxy/internal/copies":         filterImports + " proxy/internal/routing/filter proxy/internal/copies/sitemap",
+	"proxy/internal/copies/sitemap": "gossip/node",
 
-	"proxy/internal/waitqueue": "proxy/internal/memory",
+	"proxy/internal/routing/waitqueue": "proxy/internal/message/memory",
 
-	"proxy/internal/tracecontext": "proxy/h1 proxy/internal/headers",
+	"proxy/internal/message/tracecontext": "proxy/h1 proxy/internal/message/headers",
 
-	"proxy/internal/htpasswd": "gossip/node",
-	"proxy/internal/hang":     "",
-	"proxy/internal/memory":   "",
-	"proxy/internal/netset":   "",
-	"proxy/internal/rate":     "gossip/node proxy/internal/memory",
-	"proxy/internal/when":     "proxy/internal/urlpath",
+	"proxy/internal/routing/htpasswd": "gossip/node",
+	"proxy/internal/detect/hang":      "",
+	"proxy/internal/message/memory":   "",
+	"proxy/internal/routing/netset":   "",
+	"proxy/internal/routing/rate":     "gossip/node proxy/internal/message/memory",
+	"proxy/internal/routing/when":     "proxy/internal/message/urlpath",
 
-	"status":                     "candidacy gossip/node status/internal/clientaddr",
-	"status/internal/clientaddr": "",
-	"status/athena":              "candidacy gossip/node status/internal/clientaddr",
+	"status":            "candidacy gossip/node status/clientaddr",
+	"status/clientaddr": "",
+	"agent/athena":      "candidacy gossip/node status/clientaddr",
 
-	"agent/internal/replicated": "agent/internal/component gossip/node",
+	"agent/internal/cluster/replicated": "agent/internal/process/component gossip/node",
 
-	"agent/internal/bans":           "agent/config agent/internal/cluster agent/internal/component agent/internal/replicated agent/internal/upgrade gossip/node status",
-	"agent/internal/busyunit":       "gossip/node",
-	"agent/internal/channel":        "gossip/node",
-	"agent/internal/acme":           "agent/internal/statedir agent/internal/channel agent/internal/component agent/internal/dns01 agent/internal/outside gossip/node status",
-	"agent/internal/dns01":          "agent/internal/component gossip/node",
-	"agent/internal/dnscache":       "agent/internal/component agent/internal/hostnet",
-	"agent/internal/hostnet":        "agent/internal/tcptable gossip",
-	"agent/internal/probes":         "agent/internal/component gossip/node proxy status",
-	"agent/internal/dnsmembers":     "gossip/node",
-	"agent/internal/deploy/rollout": "",
-	"agent/internal/sharedip":       "agent/internal/statedir gossip/node",
-	"gossip/text/spelling":          "",
-	"agent/internal/statedir":       "agent/internal/upgrade gossip/node",
-	"agent/internal/tcptable":       "",
-	"agent/internal/upgrade":        "",
+	"agent/internal/cluster/bans":      "agent/config agent/internal/cluster agent/internal/process/component agent/internal/cluster/replicated agent/internal/process/upgrade gossip/node status",
+	"agent/internal/process/busyunit":  "gossip/node",
+	"agent/internal/cluster/channel":   "gossip/node",
+	"agent/internal/certs/acme":        "agent/internal/process/statedir agent/internal/cluster/channel agent/internal/process/component agent/internal/failover/dnszone agent/internal/failover/outside gossip/node status",
+	"agent/internal/failover/dnszone":  "agent/internal/process/component gossip/node",
+	"agent/internal/process/dnscache":  "agent/internal/process/component agent/internal/process/hostnet",
+	"agent/internal/process/hostnet":   "agent/internal/process/tcptable gossip",
+	"agent/internal/health/probes":     "agent/internal/process/component gossip/node proxy status",
+	"agent/internal/health/dnsmembers": "gossip/node",
+	"agent/internal/deploy/rollout":    "",
+	"agent/internal/failover/sharedip": "agent/internal/process/statedir gossip/node",
+	"gossip/text/spelling":             "",
+	"agent/internal/process/statedir":  "agent/internal/process/upgrade gossip/node",
+	"agent/internal/process/tcptable":  "",
+	"agent/internal/process/upgrade":   "",
 
-	"agent/internal/deploy": "agent/internal/pages agent/config agent/internal/cluster agent/internal/component agent/internal/health agent/internal/statedir agent/internal/upgrade " +
+	"agent/internal/deploy": "agent/internal/health/pages agent/config agent/internal/cluster agent/internal/process/component agent/internal/health agent/internal/process/statedir agent/internal/process/upgrade " +
 		"agent/internal/deploy/farmguard agent/internal/deploy/rollout agent/internal/deploy/trial gossip gossip/node gossip/sampler proxy status",
-	"agent/internal/deploy/farmguard": "agent/internal/component agent/internal/probes agent/internal/deploy/rollout gossip/node status",
-	"agent/internal/deploy/trial":     "agent/internal/pages agent/internal/deploy/rollout gossip/node proxy",
-	"agent/internal/routedrift":       "agent/config agent/internal/cluster agent/internal/component candidacy gossip/node proxy status",
+	"agent/internal/deploy/farmguard":   "agent/internal/process/component agent/internal/health/probes agent/internal/deploy/rollout gossip/node status",
+	"agent/internal/deploy/trial":       "agent/internal/health/pages agent/internal/deploy/rollout gossip/node proxy",
+	"agent/internal/cluster/routedrift": "agent/config agent/internal/cluster agent/internal/process/component candidacy gossip/node proxy status",
 
-	"agent/internal/eventlog": "agent/config agent/internal/cluster agent/internal/component agent/internal/dnsmembers agent/internal/redact agent/internal/statedir agent/internal/upgrade gossip/node status",
-	"agent/internal/recent":   "agent/config agent/internal/cluster agent/internal/component agent/internal/redact gossip/node proxy status",
+	"agent/internal/report/eventlog": "agent/config agent/internal/cluster agent/internal/process/component agent/internal/health/dnsmembers agent/internal/report/redact agent/internal/process/statedir agent/internal/process/upgrade gossip/node status",
+	"agent/internal/report/recent":   "agent/config agent/internal/cluster agent/internal/process/component agent/internal/report/redact gossip/node proxy status",
 
-	"agent/internal/redact":      "agent/config status",
-	"agent/internal/connlimit":   "agent/config agent/internal/component gossip/node gossip/sampler proxy",
-	"agent/internal/ratesharing": "agent/config agent/internal/component agent/internal/upgrade gossip gossip/wire proxy status",
-	"agent/internal/liveness":    "agent/internal/component gossip/finding gossip/node status",
-	"agent/internal/configdrift": "agent/config agent/internal/cluster agent/internal/component gossip/node status",
-	"agent/internal/clienttls":   "agent/config gossip/node",
-	"agent/internal/cluster":     "agent/internal/channel agent/internal/component agent/internal/replicated agent/internal/statedir gossip/node status",
-	"agent/internal/health":      "agent/config agent/farm agent/internal/clienttls agent/internal/component agent/internal/dnscache agent/internal/dnsmembers agent/internal/upgrade gossip/node gossip/sampler proxy",
-	"agent/internal/splits":      "agent/config agent/internal/cluster agent/internal/component agent/internal/replicated gossip/text/spelling agent/internal/statedir gossip/node proxy status",
-	"agent/internal/transports":  "agent/config agent/internal/component agent/internal/hostnet agent/internal/statedir agent/internal/upgrade gossip gossip/memberlist gossip/node gossip/wire",
+	"agent/internal/report/redact":       "agent/config status",
+	"agent/internal/process/connlimit":   "agent/config agent/internal/process/component gossip/node gossip/sampler proxy",
+	"agent/internal/cluster/ratesharing": "agent/config agent/internal/process/component agent/internal/process/upgrade gossip gossip/wire proxy status",
+	"agent/internal/health/liveness":     "agent/internal/process/component gossip/finding gossip/node status",
+	"agent/internal/cluster/configdrift": "agent/config agent/internal/cluster agent/internal/process/component gossip/node status",
+	"agent/internal/certs/clienttls":     "agent/config gossip/node",
+	"agent/internal/cluster":             "agent/internal/cluster/channel agent/internal/process/component agent/internal/cluster/replicated agent/internal/process/statedir gossip/node status",
+	"agent/internal/health":              "agent/config agent/internal/interop/farmstore agent/internal/certs/clienttls agent/internal/process/component agent/internal/process/dnscache agent/internal/health/dnsmembers agent/internal/process/upgrade gossip/node gossip/sampler proxy",
+	"agent/internal/cluster/splits":      "agent/config agent/internal/cluster agent/internal/process/component agent/internal/cluster/replicated gossip/text/spelling agent/internal/process/statedir gossip/node proxy status",
+	"agent/internal/cluster/transports":  "agent/config agent/internal/process/component agent/internal/process/hostnet agent/internal/process/statedir agent/internal/process/upgrade gossip gossip/memberlist gossip/node gossip/wire",
 
-	"agent/internal/component": "gossip/node agent/config agent/internal/upgrade status",
-	"agent/internal/accesslog": "agent/config agent/internal/component proxy status",
-	"agent/internal/tracing":   "agent/config agent/internal/component proxy status",
-	"agent/internal/listeners": "agent/config agent/internal/hostnet agent/internal/upgrade agent/internal/component proxy status",
-	"agent/internal/athenaapi": "agent/config agent/internal/upgrade agent/farm agent/internal/listeners agent/internal/component agent/internal/dnsmembers candidacy gossip/node status/athena",
-	"agent/internal/mirror":    "agent/config agent/farm agent/internal/dnscache agent/internal/component gossip/node status status/athena",
-	"agent/internal/interop":   "agent/config agent/internal/upgrade agent/internal/listeners agent/internal/component gossip gossip/heartbeat gossip/node gossip/sampler status",
+	"agent/internal/process/component": "gossip/node agent/config agent/internal/process/upgrade status",
+	"agent/internal/report/accesslog":  "agent/config agent/internal/process/component proxy status",
+	"agent/internal/report/tracing":    "agent/config agent/internal/process/component proxy status",
+	"agent/internal/process/listeners": "agent/config agent/internal/process/hostnet agent/internal/process/upgrade agent/internal/process/component proxy status",
+	"agent/internal/interop/athenaapi": "agent/config agent/internal/process/upgrade agent/internal/interop/farmstore agent/internal/process/listeners agent/internal/process/component agent/internal/health/dnsmembers candidacy gossip/node agent/athena",
+	"agent/internal/interop/mirror":    "agent/config agent/internal/interop/farmstore agent/internal/process/dnscache agent/internal/process/component gossip/node status agent/athena",
+	"agent/internal/interop":           "agent/config agent/internal/process/upgrade agent/internal/process/listeners agent/internal/process/component gossip gossip/heartbeat gossip/node gossip/sampler status",
 
-	"agent/farm":           "agent/internal/statedir gossip/node",
-	"gossip/text/document": "gossip/text/spelling gossip/node",
+	"agent/internal/interop/farmstore": "agent/internal/process/statedir gossip/node",
+	"gossip/text/document":             "gossip/text/spelling gossip/node",
 
-	"agent/internal/dnsfailover": "agent/config agent/internal/component agent/internal/dns01 agent/internal/outside gossip/doctor gossip/node status",
-	"agent/internal/outside":     "agent/config agent/internal/cluster agent/internal/component agent/internal/dns01 agent/internal/hostnet agent/internal/statedir gossip/doctor gossip/node status",
-	"agent/internal/copykeeper":  "agent/config agent/internal/component agent/internal/statedir agent/internal/upgrade proxy status",
-	"agent/internal/pages":       "agent/config agent/internal/component agent/internal/deploy/rollout agent/internal/health agent/internal/statedir agent/internal/upgrade gossip gossip/node proxy status",
-	"agent/internal/notify":      "agent/config agent/internal/cluster agent/internal/component agent/internal/hostnet agent/internal/statedir gossip/node status",
+	"agent/internal/failover/dnsfailover": "agent/config agent/internal/process/component agent/internal/failover/dnszone agent/internal/failover/outside gossip/doctor gossip/node status",
+	"agent/internal/failover/outside":     "agent/config agent/internal/cluster agent/internal/process/component agent/internal/failover/dnszone agent/internal/process/hostnet agent/internal/process/statedir gossip/doctor gossip/node status",
+	"agent/internal/health/copykeeper":    "agent/config agent/internal/process/component agent/internal/process/statedir agent/internal/process/upgrade proxy status",
+	"agent/internal/health/pages":         "agent/config agent/internal/process/component agent/internal/deploy/rollout agent/internal/health agent/internal/process/statedir agent/internal/process/upgrade gossip gossip/node proxy status",
+	"agent/internal/report/notify":        "agent/config agent/internal/cluster agent/internal/process/component agent/internal/process/hostnet agent/internal/process/statedir gossip/node status",
 
 	"agent/config": "gossip/text/document gossip/text/spelling candidacy gossip gossip/node gossip/wire proxy proxy/h1",
-	"agent": "agent/internal/busyunit agent/internal/clienttls agent/internal/cluster agent/internal/health agent/internal/splits agent/internal/transports agent/internal/redact agent/internal/connlimit agent/internal/ratesharing agent/internal/liveness agent/internal/configdrift " +
-		"agent/config agent/farm agent/internal/dnscache agent/internal/dnsmembers agent/internal/sharedip gossip/text/spelling candidacy gossip gossip/heartbeat gossip/memberlist gossip/node gossip/sampler gossip/wire " +
-		"agent/internal/acme agent/internal/dns01 agent/internal/bans agent/internal/channel agent/internal/recent agent/internal/deploy/farmguard agent/internal/hostnet agent/internal/routedrift agent/internal/replicated agent/internal/deploy/rollout agent/internal/deploy " +
-		"agent/internal/accesslog agent/internal/athenaapi agent/internal/listeners agent/internal/mirror agent/internal/interop agent/internal/component agent/internal/probes agent/internal/statedir agent/internal/upgrade " +
-		"agent/internal/dnsfailover agent/internal/notify agent/internal/pages agent/internal/copykeeper agent/internal/outside gossip/doctor agent/internal/eventlog agent/internal/tracing proxy proxy/h1 status status/athena",
-	"agent/demo": "agent/internal/component agent/internal/hostnet agent agent/config agent/farm candidacy gossip gossip/memberlist gossip/node gossip/sampler gossip/wire " +
-		"proxy status status/athena",
+	"agent": "agent/internal/process/busyunit agent/internal/certs/clienttls agent/internal/cluster agent/internal/health agent/internal/cluster/splits agent/internal/cluster/transports agent/internal/report/redact agent/internal/process/connlimit agent/internal/cluster/ratesharing agent/internal/health/liveness agent/internal/cluster/configdrift " +
+		"agent/config agent/internal/interop/farmstore agent/internal/process/dnscache agent/internal/health/dnsmembers agent/internal/failover/sharedip gossip/text/spelling candidacy gossip gossip/heartbeat gossip/memberlist gossip/node gossip/sampler gossip/wire " +
+		"agent/internal/certs/acme agent/internal/failover/dnszone agent/internal/cluster/bans agent/internal/cluster/channel agent/internal/report/recent agent/internal/deploy/farmguard agent/internal/process/hostnet agent/internal/cluster/routedrift agent/internal/cluster/replicated agent/internal/deploy/rollout agent/internal/deploy " +
+		"agent/internal/report/accesslog agent/internal/interop/athenaapi agent/internal/process/listeners agent/internal/interop/mirror agent/internal/interop agent/internal/process/component agent/internal/health/probes agent/internal/process/statedir agent/internal/process/upgrade " +
+		"agent/internal/failover/dnsfailover agent/internal/report/notify agent/internal/health/pages agent/internal/health/copykeeper agent/internal/failover/outside gossip/doctor agent/internal/report/eventlog agent/internal/report/tracing proxy proxy/h1 status agent/athena",
+	"agent/demo": "agent/internal/process/component agent/internal/process/hostnet agent agent/config agent/internal/interop/farmstore candidacy gossip gossip/memberlist gossip/node gossip/sampler gossip/wire " +
+		"proxy status agent/athena",
 
 	"cmd/backhand/internal/urlcheck": "agent gossip/doctor gossip/node",
 	"cmd/backhand/internal/convert":  "cmd/backhand/internal/webconf agent/config candidacy gossip/node proxy",
 	"cmd/backhand/internal/setup":    "cmd/backhand/internal/webconf agent agent/config candidacy gossip gossip/doctor gossip/node gossip/sampler gossip/wire proxy status",
 	"cmd/backhand/internal/webconf":  "",
 
-	"cmd/backhand": "agent agent/config agent/demo candidacy candidacy/sim cmd/backhand/internal/convert cmd/backhand/internal/setup cmd/backhand/internal/urlcheck gossip/doctor gossip/node gossip/sampler gossip/wire status status/athena",
+	"cmd/backhand": "agent agent/config agent/demo candidacy candidacy/sim cmd/backhand/internal/convert cmd/backhand/internal/setup cmd/backhand/internal/urlcheck gossip/doctor gossip/node gossip/sampler gossip/wire status agent/athena",
 }
 
 // filterImports lists the packages that the filters, which implement route rules, may import. It
 // omits proxy and the packages that handle connections (socket, pool, h2 and h2c), so that a filter
 // cannot depend on how requests are forwarded.
-const filterImports = "proxy/h1 proxy/internal/classify proxy/internal/compression proxy/errorpage proxy/internal/failure " +
-	"proxy/internal/headers proxy/internal/htpasswd proxy/internal/memory proxy/internal/netset proxy/internal/rate " +
-	"proxy/internal/rfc7239 proxy/internal/urlpath proxy/internal/when proxy/internal/waitqueue gossip/node"
+const filterImports = "proxy/h1 proxy/internal/message/classify proxy/internal/message/compression proxy/errorpage proxy/internal/message/failure " +
+	"proxy/internal/message/headers proxy/internal/routing/htpasswd proxy/internal/message/memory proxy/internal/routing/netset proxy/internal/routing/rate " +
+	"proxy/internal/message/rfc7239 proxy/internal/message/urlpath proxy/internal/routing/when proxy/internal/routing/waitqueue gossip/node"
 
 // tableName returns the key under which a package appears in the tables of allowed imports. All
 // filter packages share one key.
 func tableName(pkg string) string {
-	if strings.HasPrefix(pkg, "proxy/internal/filter/") {
-		return "proxy/internal/filter/*"
+	if strings.HasPrefix(pkg, "proxy/internal/routing/filter/") {
+		return "proxy/internal/routing/filter/*"
 	}
 	return pkg
 }
 
 // allowedTestImports lists the allowed imports of the packages that exist only to support tests.
 var allowedTestImports = map[string]string{
-	"proxy/internal/certtest":                "gossip/gossiptest/lab",
-	"proxy/internal/conformance":             "",
-	"cmd/backhand/internal/e2e":              "",
-	"proxy/internal/proxytest":               "gossip/gossiptest/lab",
-	"proxy/internal/workloads":               "",
-	"gossip/gossiptest":                      "gossip gossip/node gossip/wire",
-	"gossip/gossiptest/lab":                  "",
-	"candidacy/candidacytest":                "candidacy gossip/node",
-	"agent/internal/dns01/dnstest":           "",
-	"agent/internal/hostnet/hostnettest":     "agent/internal/hostnet gossip",
-	"agent/internal/component/componenttest": "candidacy agent/config agent/internal/component gossip/gossiptest/lab",
-	"agent/agenttest":                        "gossip/gossiptest/lab",
+	"proxy/internal/certtest":                        "gossip/gossiptest/lab",
+	"proxy/internal/conformance":                     "",
+	"cmd/backhand/internal/e2e":                      "",
+	"proxy/internal/proxytest":                       "gossip/gossiptest/lab",
+	"proxy/internal/workloads":                       "",
+	"gossip/gossiptest":                              "gossip gossip/node gossip/wire",
+	"gossip/gossiptest/lab":                          "",
+	"candidacy/candidacytest":                        "candidacy gossip/node",
+	"agent/internal/failover/dnszone/dnstest":        "",
+	"agent/internal/process/hostnet/hostnettest":     "agent/internal/process/hostnet gossip",
+	"agent/internal/process/component/componenttest": "candidacy agent/config agent/internal/process/component gossip/gossiptest/lab",
+	"agent/agenttest":                                "gossip/gossiptest/lab",
 }
 
 // listedPackage holds the output of "go list" for one package.
@@ -284,12 +284,12 @@ var restrictedImports = []struct {
 		"Prometheus", func(i string) bool {
 			return strings.HasPrefix(i, "github.com/prometheus/") && !strings.HasPrefix(i, "github.com/prometheus/procfs")
 		},
-		func(p string) bool { return p != "status" && p != "status/athena" },
+		func(p string) bool { return p != "status" && p != "agent/athena" },
 		"only status knows Prometheus",
 	},
 	{
 		"OpenTelemetry", func(i string) bool { return strings.HasPrefix(i, "go.opentelemetry.io/") },
-		func(p string) bool { return p != "agent/internal/tracing" },
+		func(p string) bool { return p != "agent/internal/report/tracing" },
 		"requests never enter the SDK",
 	},
 	{
@@ -309,7 +309,7 @@ var restrictedImports = []struct {
 	},
 	{
 		"expr", func(i string) bool { return strings.HasPrefix(i, "github.com/expr-lang/expr") },
-		func(p string) bool { return p != "candidacy" && p != "proxy/internal/when" },
+		func(p string) bool { return p != "candidacy" && p != "proxy/internal/routing/when" },
 		"only byExpr and when evaluate what a user writes",
 	},
 	{
@@ -441,10 +441,10 @@ func TestImportRulesRejectViolations(t *testing.T) {
 	for _, c := range []struct{ name, from, to, want string }{
 		{"gossip does not know proxy", "gossip", "backhand/proxy", "gossip imports proxy"},
 		{"proxy does not know gossip", "proxy", "backhand/gossip", "proxy imports gossip"},
-		{"a filter imports the proxy", "proxy/internal/filter/new", "backhand/proxy", "imports proxy;"},
-		{"a filter imports connections", "proxy/internal/filter/new", "backhand/proxy/internal/pool", "imports proxy/internal/pool"},
-		{"the router imports the proxy", "proxy/internal/router", "backhand/proxy", "imports proxy;"},
-		{"a component imports the agent", "agent/internal/bans", "backhand/agent", "imports agent;"},
+		{"a filter imports the proxy", "proxy/internal/routing/filter/new", "backhand/proxy", "imports proxy;"},
+		{"a filter imports connections", "proxy/internal/routing/filter/new", "backhand/proxy/internal/upstream/pool", "imports proxy/internal/upstream/pool"},
+		{"the router imports the proxy", "proxy/internal/routing/router", "backhand/proxy", "imports proxy;"},
+		{"a component imports the agent", "agent/internal/cluster/bans", "backhand/agent", "imports agent;"},
 		{"an unlisted package", "gossip/new", "fmt", "not in the table"},
 		{"a test helper in the binary", "agent", "backhand/gossip/gossiptest", "for tests only"},
 		{"metrics outside status", "proxy", "github.com/prometheus/client_golang/prometheus", "only status"},

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/configdrift"
+	"backhand/agent/internal/cluster/configdrift"
 	"backhand/agent/internal/report/diagnose"
 	"backhand/candidacy/candidacytest"
 	"backhand/gossip/node"

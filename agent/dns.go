@@ -7,9 +7,9 @@ import (
 	"strings"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/component"
-	"backhand/agent/internal/dnscache"
-	"backhand/agent/internal/dnsmembers"
+	"backhand/agent/internal/health/dnsmembers"
+	"backhand/agent/internal/process/component"
+	"backhand/agent/internal/process/dnscache"
 	"backhand/gossip/finding"
 	"backhand/gossip/text/human"
 )

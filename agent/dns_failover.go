@@ -14,13 +14,13 @@ import (
 	"backhand/agent/config"
 	"backhand/agent/control"
 	"backhand/agent/internal/cluster"
-	"backhand/agent/internal/dns01"
-	"backhand/agent/internal/dnsfailover"
-	"backhand/agent/internal/hostnet"
-	"backhand/agent/internal/listeners"
-	"backhand/agent/internal/outside"
-	"backhand/agent/internal/redact"
-	"backhand/agent/internal/statedir"
+	"backhand/agent/internal/failover/dnsfailover"
+	"backhand/agent/internal/failover/dnszone"
+	"backhand/agent/internal/failover/outside"
+	"backhand/agent/internal/process/hostnet"
+	"backhand/agent/internal/process/listeners"
+	"backhand/agent/internal/process/statedir"
+	"backhand/agent/internal/report/redact"
 	"backhand/gossip/doctor"
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
@@ -42,7 +42,7 @@ const (
 func (a *Agent) newDNSFailover() *dnsfailover.Component {
 	var pollsLeft atomic.Int32
 	c := &dnsfailover.Component{
-		NewSolver: func(d config.ACMEDNS) *dns01.Solver { return newDNSSolver(d, a.network) },
+		NewSolver: func(d config.ACMEDNS) *dnszone.Solver { return newDNSSolver(d, a.network) },
 		Dial:      a.network.Dial, LocalAddrs: a.network.LocalAddrs,
 		Load:      func() dnsfailover.Saved { return statedir.ReadJSON[dnsfailover.Saved](a.state, dnsFailoverFile) },
 		Save:      func(s dnsfailover.Saved) { statedir.SaveJSON(a.state, dnsFailoverFile, s) },

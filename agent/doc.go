@@ -29,7 +29,7 @@
 // # Pushed state
 //
 // Operators and programs can push the state and statistics of configured farms and physicals
-// through the Athena API ([athena], package status/athena). Package agent/farm stores them,
+// through the Athena API ([athena], package agent/athena). Package agent/internal/interop/farmstore stores them,
 // snapshots include them, and gossip notes replicate them over the beat transports to agents that
 // list the same farms. Results of this agent's own health checks (check in [[farm]]) go to the same
 // store but stay local. Statistics pushed about this node travel in its beats for five minutes

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"backhand/agent/internal/eventlog"
+	"backhand/agent/internal/report/eventlog"
 	"backhand/status"
 )
 

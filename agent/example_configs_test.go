@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"backhand/agent/internal/component/componenttest"
+	"backhand/agent/internal/process/component/componenttest"
 )
 
 // exampleCases lists requests and their expected responses for each example configuration in

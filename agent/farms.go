@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/farm"
-	"backhand/agent/internal/component"
-	"backhand/agent/internal/upgrade"
+	"backhand/agent/internal/interop/farmstore"
+	"backhand/agent/internal/process/component"
+	"backhand/agent/internal/process/upgrade"
 	"backhand/gossip/node"
 	"backhand/gossip/pace"
 )
@@ -20,7 +20,7 @@ import (
 type farmRegistry struct {
 	component.Base
 	config   *atomic.Pointer[config.Config]
-	store    *farm.Store
+	store    *farmstore.Store
 	layoutMu sync.Mutex // keeps config and the store's layout consistent
 }
 
@@ -70,17 +70,17 @@ func (f *farmRegistry) current(now time.Time) (*config.Config, []node.Physical, 
 }
 
 // farmLayout returns the farms and physicals in cfg, which are the ones that accept updates.
-func farmLayout(cfg *config.Config) (l farm.Layout) {
+func farmLayout(cfg *config.Config) (l farmstore.Layout) {
 	for _, f := range cfg.Farm {
-		e := farm.FarmEntry{Name: f.Name, Forwards: f.Forwards}
+		e := farmstore.FarmEntry{Name: f.Name, Forwards: f.Forwards}
 		for _, m := range f.Member {
 			// ExpectUpdate is set per member, not per farm, because a member may opt out of it.
-			e.Members = append(e.Members, farm.MemberEntry{Name: m.Name, ExpectUpdate: m.ExpectUpdate, Forwards: m.Forwards})
+			e.Members = append(e.Members, farmstore.MemberEntry{Name: m.Name, ExpectUpdate: m.ExpectUpdate, Forwards: m.Forwards})
 		}
 		l.Farms = append(l.Farms, e)
 	}
 	for _, name := range config.ConfiguredFarms(cfg)[len(cfg.Farm):] {
-		l.Farms = append(l.Farms, farm.FarmEntry{Name: name})
+		l.Farms = append(l.Farms, farmstore.FarmEntry{Name: name})
 	}
 	return l
 }
@@ -129,7 +129,7 @@ func (a *Agent) sendFarmUpdates(now time.Time, errLog *component.ErrorLog) time.
 		return pace.UntilTick(idleBroadcastInterval)
 	}
 	nodes, datagrams := a.gossip.Audience()
-	a.farmStore.SetAudience(farm.Audience{Agents: nodes, Copies: datagrams})
+	a.farmStore.SetAudience(farmstore.Audience{Agents: nodes, Copies: datagrams})
 	notes, again := a.farmStore.Notes(now)
 	var err error
 	for _, n := range notes {

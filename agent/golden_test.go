@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"backhand/agent/internal/component/componenttest"
+	"backhand/agent/internal/process/component/componenttest"
 	"backhand/gossip/gossiptest/lab"
 )
 

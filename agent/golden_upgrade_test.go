@@ -23,7 +23,7 @@ import (
 	"backhand/agent/agenttest"
 	"backhand/agent/config"
 	"backhand/agent/control"
-	"backhand/agent/internal/component/componenttest"
+	"backhand/agent/internal/process/component/componenttest"
 	"backhand/candidacy"
 	"backhand/gossip/gossiptest/lab"
 )

@@ -12,7 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
-	"backhand/agent/farm"
+	"backhand/agent/internal/interop/farmstore"
 	"backhand/gossip/gossiptest/lab"
 )
 
@@ -109,9 +109,9 @@ to = "http://other/y"
 	if err := f.open(Options{}); err != nil {
 		t.Fatal(err)
 	}
-	jobs := farm.FarmEntry{Name: "jobs", Members: []farm.MemberEntry{{Name: "a", ExpectUpdate: 10 * time.Second}, {Name: "b"}}}
+	jobs := farmstore.FarmEntry{Name: "jobs", Members: []farmstore.MemberEntry{{Name: "a", ExpectUpdate: 10 * time.Second}, {Name: "b"}}}
 	jobs.Forwards.Off.Farm, jobs.Members[1].Forwards.Down.Farm = "web", "web"
-	want := farm.Layout{Farms: []farm.FarmEntry{jobs, {Name: "web"}, {Name: "other"}}}
+	want := farmstore.Layout{Farms: []farmstore.FarmEntry{jobs, {Name: "web"}, {Name: "other"}}}
 	if d := cmp.Diff(want, farmLayout(f.config.Load()), cmpopts.EquateEmpty()); d != "" {
 		t.Errorf("(-want +got):\n%s", d)
 	}

@@ -19,7 +19,7 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/control"
-	"backhand/agent/internal/component/componenttest"
+	"backhand/agent/internal/process/component/componenttest"
 	"backhand/candidacy"
 	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"

@@ -15,7 +15,7 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/control"
-	"backhand/agent/internal/component"
+	"backhand/agent/internal/process/component"
 	"backhand/gossip/finding"
 	"backhand/gossip/pace"
 	"backhand/gossip/text/document"

@@ -17,8 +17,8 @@ import (
 	"testing"
 	"time"
 
-	"backhand/agent/internal/component/componenttest"
-	"backhand/agent/internal/listeners"
+	"backhand/agent/internal/process/component/componenttest"
+	"backhand/agent/internal/process/listeners"
 )
 
 // serveConfig returns the configuration of an agent that serves the origin o, with the given

@@ -14,7 +14,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"backhand/agent/internal/statedir"
+	"backhand/agent/internal/process/statedir"
 	"backhand/gossip/node"
 	"backhand/gossip/sampler"
 )

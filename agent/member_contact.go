@@ -8,7 +8,7 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/internal/health"
-	"backhand/agent/internal/probes"
+	"backhand/agent/internal/health/probes"
 	"backhand/gossip/node"
 )
 

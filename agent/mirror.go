@@ -10,7 +10,7 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/control"
-	"backhand/agent/internal/mirror"
+	"backhand/agent/internal/interop/mirror"
 	"backhand/gossip/node"
 )
 

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/component/componenttest"
+	"backhand/agent/internal/process/component/componenttest"
 	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 )

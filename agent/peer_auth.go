@@ -8,9 +8,9 @@ import (
 	"net"
 	"sync/atomic"
 
-	"backhand/agent/internal/channel"
-	"backhand/agent/internal/clienttls"
-	"backhand/agent/internal/probes"
+	"backhand/agent/internal/certs/clienttls"
+	"backhand/agent/internal/cluster/channel"
+	"backhand/agent/internal/health/probes"
 	"backhand/gossip/node"
 	"backhand/gossip/wire"
 	"backhand/proxy"

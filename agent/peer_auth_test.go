@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"backhand/agent/internal/component/componenttest"
+	"backhand/agent/internal/process/component/componenttest"
 	"backhand/gossip/node"
 	"backhand/gossip/wire"
 	"backhand/proxy"

@@ -3,7 +3,7 @@ package agent
 import (
 	"testing"
 
-	"backhand/agent/internal/upgrade"
+	"backhand/agent/internal/process/upgrade"
 )
 
 func TestRateLimitsAreHandedOver(t *testing.T) {

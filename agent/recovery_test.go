@@ -21,8 +21,8 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/control"
-	"backhand/agent/internal/listeners"
-	"backhand/agent/internal/statedir"
+	"backhand/agent/internal/process/listeners"
+	"backhand/agent/internal/process/statedir"
 	"backhand/candidacy"
 	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"

@@ -13,7 +13,7 @@ import (
 	"backhand/agent/filecheck"
 	"backhand/agent/internal/cluster"
 	"backhand/agent/internal/health"
-	"backhand/agent/internal/probes"
+	"backhand/agent/internal/health/probes"
 	"backhand/gossip/node"
 	"backhand/gossip/text/human"
 )

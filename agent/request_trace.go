@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"backhand/agent/control"
-	"backhand/agent/internal/redact"
+	"backhand/agent/internal/report/redact"
 	"backhand/gossip/pace"
 	"backhand/proxy"
 )

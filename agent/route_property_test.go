@@ -27,7 +27,7 @@ import (
 	"testing"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/component/componenttest"
+	"backhand/agent/internal/process/component/componenttest"
 	"backhand/candidacy"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/text/document"

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/redact"
+	"backhand/agent/internal/report/redact"
 	"backhand/proxy"
 )
 

@@ -14,7 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
-	"backhand/agent/internal/component/componenttest"
+	"backhand/agent/internal/process/component/componenttest"
 	"backhand/proxy"
 	"backhand/proxy/h1"
 )

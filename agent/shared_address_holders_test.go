@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"backhand/agent/internal/sharedip"
+	"backhand/agent/internal/failover/sharedip"
 	"backhand/status"
 	"backhand/status/term"
 )

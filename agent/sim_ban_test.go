@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"backhand/agent/control"
-	"backhand/agent/internal/bans"
-	"backhand/agent/internal/replicated"
+	"backhand/agent/internal/cluster/bans"
+	"backhand/agent/internal/cluster/replicated"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 )

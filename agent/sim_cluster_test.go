@@ -24,8 +24,8 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/control"
-	"backhand/agent/internal/component/componenttest"
-	"backhand/agent/internal/hostnet/hostnettest"
+	"backhand/agent/internal/process/component/componenttest"
+	"backhand/agent/internal/process/hostnet/hostnettest"
 	"backhand/candidacy"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"

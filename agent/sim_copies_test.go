@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"backhand/agent/control"
-	"backhand/agent/internal/copykeeper"
 	"backhand/agent/internal/deploy/rollout"
+	"backhand/agent/internal/health/copykeeper"
 	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/proxy"

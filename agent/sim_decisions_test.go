@@ -14,7 +14,7 @@ import (
 
 	"backhand/agent/control"
 	"backhand/agent/filecheck"
-	"backhand/agent/internal/hostnet/hostnettest"
+	"backhand/agent/internal/process/hostnet/hostnettest"
 	"backhand/gossip/finding"
 )
 

@@ -15,7 +15,7 @@ import (
 	"backhand/agent/control"
 	"backhand/agent/internal/deploy/farmguard"
 	"backhand/agent/internal/deploy/rollout"
-	"backhand/agent/internal/hostnet/hostnettest"
+	"backhand/agent/internal/process/hostnet/hostnettest"
 	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"

@@ -20,8 +20,8 @@ import (
 	"time"
 
 	"backhand/agent/control"
-	"backhand/agent/internal/dns01/dnstest"
-	"backhand/agent/internal/hostnet/hostnettest"
+	"backhand/agent/internal/failover/dnszone/dnstest"
+	"backhand/agent/internal/process/hostnet/hostnettest"
 	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 )

@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"backhand/agent/internal/pages"
+	"backhand/agent/internal/health/pages"
 	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/pace"

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"backhand/agent/control"
-	"backhand/agent/internal/sharedip"
+	"backhand/agent/internal/failover/sharedip"
 	"backhand/gossip/node"
 )
 

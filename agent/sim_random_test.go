@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"backhand/agent/control"
-	"backhand/agent/internal/hostnet/hostnettest"
+	"backhand/agent/internal/process/hostnet/hostnettest"
 	"backhand/gossip/finding"
 )
 

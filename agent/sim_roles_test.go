@@ -15,7 +15,7 @@ import (
 
 	"backhand/agent/control"
 	"backhand/agent/internal/deploy/rollout"
-	"backhand/agent/internal/sharedip"
+	"backhand/agent/internal/failover/sharedip"
 	"backhand/gossip/gossiptest/lab"
 )
 

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"backhand/agent/internal/hostnet/hostnettest"
+	"backhand/agent/internal/process/hostnet/hostnettest"
 )
 
 const (

@@ -18,8 +18,8 @@ import (
 	"time"
 
 	"backhand/agent/control"
-	"backhand/agent/internal/component/componenttest"
 	"backhand/agent/internal/deploy/rollout"
+	"backhand/agent/internal/process/component/componenttest"
 	"backhand/gossip/pace"
 )
 

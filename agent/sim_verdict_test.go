@@ -20,7 +20,7 @@ import (
 	"time"
 
 	"backhand/agent/control"
-	"backhand/agent/internal/hostnet/hostnettest"
+	"backhand/agent/internal/process/hostnet/hostnettest"
 	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/status"

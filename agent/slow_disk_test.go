@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"backhand/agent/internal/statedir"
+	"backhand/agent/internal/process/statedir"
 )
 
 // blockStateDir makes each use of state_dir wait until the test ends, as a hanging write does.

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/component"
 	"backhand/agent/internal/interop"
+	"backhand/agent/internal/process/component"
 	"backhand/gossip/node"
 	"backhand/gossip/pace"
 )

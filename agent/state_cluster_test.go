@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"backhand/agent/internal/component"
 	"backhand/agent/internal/deploy"
-	"backhand/agent/internal/statedir"
+	"backhand/agent/internal/process/component"
+	"backhand/agent/internal/process/statedir"
 )
 
 var discardLogger = slog.New(slog.DiscardHandler)

@@ -7,21 +7,21 @@ import (
 	"slices"
 	"time"
 
-	"backhand/agent/farm"
-	"backhand/agent/internal/bans"
-	"backhand/agent/internal/component"
+	"backhand/agent/internal/cluster/bans"
+	"backhand/agent/internal/cluster/splits"
+	"backhand/agent/internal/cluster/transports"
 	"backhand/agent/internal/deploy"
-	"backhand/agent/internal/notify"
-	"backhand/agent/internal/splits"
-	"backhand/agent/internal/statedir"
-	"backhand/agent/internal/transports"
-	"backhand/agent/internal/upgrade"
+	"backhand/agent/internal/interop/farmstore"
+	"backhand/agent/internal/process/component"
+	"backhand/agent/internal/process/statedir"
+	"backhand/agent/internal/process/upgrade"
+	"backhand/agent/internal/report/notify"
 	"backhand/gossip/finding"
 )
 
 // The files in state_dir that apply to one cluster. The others describe the host.
 var (
-	decisionFiles = []string{splits.TableFile, bans.SharedFile, bans.LocalFile, farm.FileName}
+	decisionFiles = []string{splits.TableFile, bans.SharedFile, bans.LocalFile, farmstore.FileName}
 	clusterFiles  = append([]string{splits.RoutesFile, deploy.RosterFile, notify.File, transports.PeersFile}, decisionFiles...)
 )
 
@@ -29,7 +29,7 @@ var (
 type stateSaver struct {
 	component.Base
 	state   *statedir.Dir
-	store   *farm.Store
+	store   *farmstore.Store
 	certs   *acmeComponent
 	notices *component.Problems
 }

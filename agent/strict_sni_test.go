@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"backhand/agent/internal/component/componenttest"
+	"backhand/agent/internal/process/component/componenttest"
 	"backhand/gossip/node"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"backhand/agent/agenttest"
-	"backhand/agent/internal/component/componenttest"
+	"backhand/agent/internal/process/component/componenttest"
 	"backhand/gossip/gossiptest/lab"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"backhand/agent/control"
-	"backhand/agent/internal/routedrift"
+	"backhand/agent/internal/cluster/routedrift"
 	"backhand/gossip"
 	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"

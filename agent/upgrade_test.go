@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"backhand/agent/control"
-	"backhand/agent/internal/component"
+	"backhand/agent/internal/process/component"
 )
 
 // On a host with fail2ban, a ban may be in the middle of being stored at any moment.

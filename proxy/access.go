@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/failure"
-	"backhand/proxy/internal/filter"
-	"backhand/proxy/internal/headers"
-	"backhand/proxy/internal/htpasswd"
-	"backhand/proxy/internal/rate"
+	"backhand/proxy/internal/message/failure"
+	"backhand/proxy/internal/message/headers"
+	"backhand/proxy/internal/routing/filter"
+	"backhand/proxy/internal/routing/htpasswd"
+	"backhand/proxy/internal/routing/rate"
 )
 
 // newFilterSite returns the state of the filters of s. old is the previous site, or nil.

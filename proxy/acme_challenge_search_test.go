@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
-	"backhand/proxy/internal/urlpath"
+	"backhand/proxy/internal/message/urlpath"
 )
 
 const testChallenge = urlpath.ACMEChallenge + "LoqXcYV8q5ONbJQxbmR7SCTNo3tiAXDfowyjxAjEuX0"

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/message/headers"
 )
 
 var altSvcHeaderName = []byte("Alt-Svc")

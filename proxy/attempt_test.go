@@ -18,8 +18,8 @@ import (
 	"time"
 
 	"backhand/gossip/node"
-	"backhand/proxy/internal/hop"
-	"backhand/proxy/internal/pool"
+	"backhand/proxy/internal/upstream/hop"
+	"backhand/proxy/internal/upstream/pool"
 	"backhand/proxy/route"
 )
 

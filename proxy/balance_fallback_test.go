@@ -11,7 +11,7 @@ import (
 
 	"backhand/candidacy"
 	"backhand/gossip/node"
-	"backhand/proxy/internal/pool"
+	"backhand/proxy/internal/upstream/pool"
 	"backhand/proxy/route"
 )
 

@@ -17,7 +17,7 @@ import (
 
 	"backhand/candidacy"
 	"backhand/gossip/node"
-	"backhand/proxy/internal/hop"
+	"backhand/proxy/internal/upstream/hop"
 	"backhand/proxy/route"
 )
 

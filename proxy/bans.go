@@ -4,8 +4,8 @@ import (
 	"net/netip"
 	"time"
 
-	"backhand/proxy/internal/filter"
-	"backhand/proxy/internal/filter/ban"
+	"backhand/proxy/internal/routing/filter"
+	"backhand/proxy/internal/routing/filter/ban"
 )
 
 // SetBans makes the handler reject the clients for which find reports a banned network, on all

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
-	"backhand/proxy/internal/h2"
+	"backhand/proxy/internal/codec/h2"
 	"backhand/proxy/route"
 )
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"backhand/gossip/node"
-	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/message/headers"
 )
 
 // cloudflareNetworks are those of https://www.cloudflare.com/ips/. Compare them at each release,

@@ -10,7 +10,7 @@ import (
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/message/headers"
 )
 
 const (

@@ -10,9 +10,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"backhand/proxy/internal/pool"
-	"backhand/proxy/internal/socket"
-	"backhand/proxy/internal/stream"
+	"backhand/proxy/internal/codec/socket"
+	"backhand/proxy/internal/codec/stream"
+	"backhand/proxy/internal/upstream/pool"
 )
 
 // trackedConn is a client connection from accept until it is no longer served. Except for the

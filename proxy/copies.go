@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"backhand/gossip/node"
-	"backhand/proxy/internal/classify"
 	"backhand/proxy/internal/copies"
-	"backhand/proxy/internal/failure"
-	"backhand/proxy/internal/filter"
-	"backhand/proxy/internal/filter/hold"
+	"backhand/proxy/internal/message/classify"
+	"backhand/proxy/internal/message/failure"
+	"backhand/proxy/internal/routing/filter"
+	"backhand/proxy/internal/routing/filter/hold"
 	"backhand/proxy/route"
 )
 

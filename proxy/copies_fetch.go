@@ -8,8 +8,8 @@ import (
 
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/codec/socket"
 	"backhand/proxy/internal/copies"
-	"backhand/proxy/internal/socket"
 )
 
 // copyFetch is the Outcome.Copy of the handler's own requests.

@@ -12,8 +12,8 @@ import (
 
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/copies"
-	"backhand/proxy/internal/failure"
-	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/message/failure"
+	"backhand/proxy/internal/message/headers"
 )
 
 // routeAnonymous routes the handler's own request for k without sending it. The result has no Keep

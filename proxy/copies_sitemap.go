@@ -5,7 +5,7 @@ import (
 	"net/url"
 
 	"backhand/proxy/internal/copies"
-	"backhand/proxy/internal/sitemap"
+	"backhand/proxy/internal/copies/sitemap"
 	"backhand/proxy/route"
 )
 

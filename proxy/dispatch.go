@@ -6,9 +6,9 @@ import (
 	"sync"
 	"time"
 
-	"backhand/proxy/internal/failure"
-	"backhand/proxy/internal/filter"
-	"backhand/proxy/internal/hop"
+	"backhand/proxy/internal/message/failure"
+	"backhand/proxy/internal/routing/filter"
+	"backhand/proxy/internal/upstream/hop"
 )
 
 // upstream runs the dispatch phase of a request, and implements filter.Upstream. The methods for

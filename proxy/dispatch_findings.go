@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"backhand/gossip/finding"
-	"backhand/proxy/internal/filter"
-	"backhand/proxy/internal/filter/hold"
-	"backhand/proxy/internal/filter/retry404"
-	"backhand/proxy/internal/waitqueue"
+	"backhand/proxy/internal/routing/filter"
+	"backhand/proxy/internal/routing/filter/hold"
+	"backhand/proxy/internal/routing/filter/retry404"
+	"backhand/proxy/internal/routing/waitqueue"
 )
 
 // initDispatchers sets up the state that dispatchers share. Waiting requests may occupy only half

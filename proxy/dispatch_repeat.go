@@ -7,7 +7,7 @@ import (
 	"backhand/candidacy"
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/message/failure"
 )
 
 func (u *upstream) Status() int { return u.x.res.Status }

@@ -9,9 +9,9 @@ import (
 
 	"backhand/candidacy"
 	"backhand/gossip/node"
-	"backhand/proxy/internal/failure"
-	"backhand/proxy/internal/filter"
-	"backhand/proxy/internal/waitqueue"
+	"backhand/proxy/internal/message/failure"
+	"backhand/proxy/internal/routing/filter"
+	"backhand/proxy/internal/routing/waitqueue"
 )
 
 // waitState lets the retry loop hand a request back to a filter.Dispatcher that can wait.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"backhand/proxy/internal/h2"
+	"backhand/proxy/internal/codec/h2"
 	"backhand/proxy/route"
 )
 

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"backhand/gossip/node"
-	"backhand/proxy/internal/hang"
-	"backhand/proxy/internal/hedging"
+	"backhand/proxy/internal/detect/hang"
+	"backhand/proxy/internal/upstream/hedging"
 )
 
 // endpoint is the history of requests that probably behave alike, see endpointKey. Concurrent

@@ -11,12 +11,12 @@ import (
 	"backhand/gossip/node"
 	"backhand/proxy/errorpage"
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/failure"
-	"backhand/proxy/internal/filter"
-	"backhand/proxy/internal/headers"
-	"backhand/proxy/internal/hop"
-	"backhand/proxy/internal/pool"
-	"backhand/proxy/internal/socket"
+	"backhand/proxy/internal/codec/socket"
+	"backhand/proxy/internal/message/failure"
+	"backhand/proxy/internal/message/headers"
+	"backhand/proxy/internal/routing/filter"
+	"backhand/proxy/internal/upstream/hop"
+	"backhand/proxy/internal/upstream/pool"
 )
 
 // writeLocalResponse sends the proxy's own response for x.reason.

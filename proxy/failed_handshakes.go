@@ -8,7 +8,7 @@ import (
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
 	"backhand/gossip/text/human"
-	"backhand/proxy/internal/handshake"
+	"backhand/proxy/internal/detect/handshake"
 )
 
 // recordHandshake shows a full TLS handshake to the monitor. cert may be nil.

@@ -11,10 +11,10 @@ import (
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/failure"
-	"backhand/proxy/internal/hop"
-	"backhand/proxy/internal/pool"
-	"backhand/proxy/internal/socket"
+	"backhand/proxy/internal/codec/socket"
+	"backhand/proxy/internal/message/failure"
+	"backhand/proxy/internal/upstream/hop"
+	"backhand/proxy/internal/upstream/pool"
 )
 
 // An exchange is the pool.Holder of its member connection, so that a pool that has run out of

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"backhand/proxy/internal/hedging"
+	"backhand/proxy/internal/upstream/hedging"
 )
 
 // The client leaves a page that usually takes 300 ms after 200 ms. Noticing that at once is worth

@@ -4,8 +4,8 @@ import (
 	"os"
 	"time"
 
-	"backhand/proxy/internal/filter"
-	"backhand/proxy/internal/pool"
+	"backhand/proxy/internal/routing/filter"
+	"backhand/proxy/internal/upstream/pool"
 )
 
 // flushLimits bounds the delay of a flush.

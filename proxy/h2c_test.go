@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
-	"backhand/proxy/internal/pool"
+	"backhand/proxy/internal/upstream/pool"
 )
 
 // Tests of h2c members against net/http's server. See h2c_frames_test.go for invalid frames.

@@ -11,8 +11,8 @@ import (
 
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/failure"
-	"backhand/proxy/internal/hang"
+	"backhand/proxy/internal/detect/hang"
+	"backhand/proxy/internal/message/failure"
 )
 
 // HangingPages returns, for each farm that has any, the number of clients that are still waiting

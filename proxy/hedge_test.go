@@ -17,7 +17,7 @@ import (
 
 	"backhand/candidacy"
 	"backhand/gossip/node"
-	"backhand/proxy/internal/hedging"
+	"backhand/proxy/internal/upstream/hedging"
 	"backhand/proxy/route"
 )
 

@@ -9,8 +9,8 @@ import (
 	"hash"
 	"sync"
 
-	"backhand/proxy/internal/headers"
-	"backhand/proxy/internal/hop"
+	"backhand/proxy/internal/message/headers"
+	"backhand/proxy/internal/upstream/hop"
 )
 
 // signingMode is a stage in the rollout of signing keys to a cluster.

@@ -21,8 +21,8 @@ import (
 	"backhand/candidacy"
 	"backhand/gossip/admit"
 	"backhand/gossip/node"
-	"backhand/proxy/internal/pool"
 	"backhand/proxy/internal/proxytest"
+	"backhand/proxy/internal/upstream/pool"
 	"backhand/proxy/route"
 )
 
@@ -265,7 +265,7 @@ func (l *lab) liveOf(farm, name string) *node.Live {
 	return nil
 }
 
-// serveAgent creates a Handler for the named node and serves it at addr.
+// serveAgent creates a Proxy for the named node and serves it at addr.
 func (l *lab) serveAgent(name, addr string, s *Settings) *Proxy {
 	snap := l.snapshot(name)
 	h := New(Config{

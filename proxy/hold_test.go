@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
-	"backhand/proxy/internal/hop"
+	"backhand/proxy/internal/upstream/hop"
 	"backhand/proxy/route"
 )
 

@@ -18,11 +18,11 @@ import (
 
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/failure"
-	"backhand/proxy/internal/filter/rewrite"
-	"backhand/proxy/internal/headers"
-	"backhand/proxy/internal/hop"
-	"backhand/proxy/internal/pool"
+	"backhand/proxy/internal/message/failure"
+	"backhand/proxy/internal/message/headers"
+	"backhand/proxy/internal/routing/filter/rewrite"
+	"backhand/proxy/internal/upstream/hop"
+	"backhand/proxy/internal/upstream/pool"
 )
 
 // hopTrustTimeout is how long after its last beat a node may send hops, or six beat intervals if

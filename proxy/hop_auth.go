@@ -5,8 +5,8 @@ import (
 
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/headers"
-	"backhand/proxy/internal/hop"
+	"backhand/proxy/internal/message/headers"
+	"backhand/proxy/internal/upstream/hop"
 )
 
 // Proof signs and verifies the headers that agents exchange. It is called concurrently for each

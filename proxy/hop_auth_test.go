@@ -19,8 +19,8 @@ import (
 
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/failure"
-	"backhand/proxy/internal/hop"
+	"backhand/proxy/internal/message/failure"
+	"backhand/proxy/internal/upstream/hop"
 )
 
 // interceptor is a man in the middle between a front and an agent. It edits the headers of

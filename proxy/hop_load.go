@@ -10,9 +10,9 @@ import (
 
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/failure"
-	"backhand/proxy/internal/headers"
-	"backhand/proxy/internal/hop"
+	"backhand/proxy/internal/message/failure"
+	"backhand/proxy/internal/message/headers"
+	"backhand/proxy/internal/upstream/hop"
 )
 
 var loadHeaderName = []byte(hop.HeaderLoad)

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
-	"backhand/proxy/internal/hop"
+	"backhand/proxy/internal/upstream/hop"
 )
 
 // serveByPath is a web server whose response depends on the request path. It adds a forged load

@@ -21,8 +21,8 @@ import (
 	"backhand/gossip/admit"
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/hop"
-	"backhand/proxy/internal/pool"
+	"backhand/proxy/internal/upstream/hop"
+	"backhand/proxy/internal/upstream/pool"
 	"backhand/proxy/route"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
-	"backhand/proxy/internal/socket"
+	"backhand/proxy/internal/codec/socket"
 )
 
 // SetAgentTLS configures TLS between agents on listeners that otherwise serve plain HTTP.

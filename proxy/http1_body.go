@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/socket"
+	"backhand/proxy/internal/codec/socket"
 )
 
 // bodyReader decodes the HTTP/1 framing of a request or response body.

@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/failure"
-	"backhand/proxy/internal/headers"
-	"backhand/proxy/internal/hedging"
-	"backhand/proxy/internal/hop"
-	"backhand/proxy/internal/socket"
+	"backhand/proxy/internal/codec/socket"
+	"backhand/proxy/internal/message/failure"
+	"backhand/proxy/internal/message/headers"
+	"backhand/proxy/internal/upstream/hedging"
+	"backhand/proxy/internal/upstream/hop"
 )
 
 // Output is buffered, so that the headers and a short body leave in one write.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/socket"
+	"backhand/proxy/internal/codec/socket"
 )
 
 // An idle client gets a small read buffer. A request body or a tunnel gets a larger one.

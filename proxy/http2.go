@@ -6,9 +6,9 @@ import (
 	"net"
 
 	"backhand/gossip/node"
-	"backhand/proxy/internal/h2"
-	"backhand/proxy/internal/socket"
-	"backhand/proxy/internal/stream"
+	"backhand/proxy/internal/codec/h2"
+	"backhand/proxy/internal/codec/socket"
+	"backhand/proxy/internal/codec/stream"
 )
 
 // h2Conn is an HTTP/2 client connection. It implements h2.Handler.

@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/failure"
-	"backhand/proxy/internal/h2"
-	"backhand/proxy/internal/socket"
+	"backhand/proxy/internal/codec/h2"
+	"backhand/proxy/internal/codec/socket"
+	"backhand/proxy/internal/message/failure"
 )
 
 // h2Downstream implements downstream for an HTTP/2 stream.

@@ -26,7 +26,7 @@ import (
 	"golang.org/x/net/http2"
 
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/stream"
+	"backhand/proxy/internal/codec/stream"
 )
 
 // h2cClient returns a client that connects to the test server with unencrypted HTTP/2.
@@ -575,7 +575,7 @@ func TestIdleHTTP2HasOneGoroutineAndEndsAtOnceOnShutdown(t *testing.T) {
 		synctest.Wait()
 		stacks, n := make([]byte, 4<<20), 0
 		for stack := range bytes.SplitSeq(stacks[:runtime.Stack(stacks, true)], []byte("\n\n")) {
-			if bytes.Contains(stack, []byte("synctest bubble")) && bytes.Contains(stack, []byte("proxy/internal/h2.")) {
+			if bytes.Contains(stack, []byte("synctest bubble")) && bytes.Contains(stack, []byte("proxy/internal/codec/h2.")) {
 				n++
 			}
 		}

@@ -14,9 +14,9 @@ import (
 	"github.com/quic-go/quic-go"
 
 	"backhand/gossip/node"
-	"backhand/proxy/internal/filter"
-	"backhand/proxy/internal/h3"
-	"backhand/proxy/internal/stream"
+	"backhand/proxy/internal/codec/h3"
+	"backhand/proxy/internal/codec/stream"
+	"backhand/proxy/internal/routing/filter"
 )
 
 // http3State is a server's state for HTTP/3.

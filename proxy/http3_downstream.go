@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/failure"
-	"backhand/proxy/internal/h3"
-	"backhand/proxy/internal/socket"
+	"backhand/proxy/internal/codec/h3"
+	"backhand/proxy/internal/codec/socket"
+	"backhand/proxy/internal/message/failure"
 )
 
 // h3Downstream implements downstream for an HTTP/3 stream.

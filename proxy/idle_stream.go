@@ -5,8 +5,8 @@ import (
 	"errors"
 
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/failure"
-	"backhand/proxy/internal/hop"
+	"backhand/proxy/internal/message/failure"
+	"backhand/proxy/internal/upstream/hop"
 )
 
 // pauseKind says where a working server may pause in a response body for any length of time.

@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"net/netip"
 
-	"backhand/proxy/internal/router"
+	"backhand/proxy/internal/routing/router"
 	"backhand/proxy/route"
 )
 

@@ -22,10 +22,10 @@ import (
 	"time"
 
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/failure"
-	"backhand/proxy/internal/headers"
-	"backhand/proxy/internal/socket"
-	"backhand/proxy/internal/urlpath"
+	"backhand/proxy/internal/codec/socket"
+	"backhand/proxy/internal/message/failure"
+	"backhand/proxy/internal/message/headers"
+	"backhand/proxy/internal/message/urlpath"
 )
 
 // findLocalHandler returns the handler for another agent's message or an ACME challenge, which

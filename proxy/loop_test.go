@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"backhand/gossip/node"
-	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/message/headers"
 	"backhand/proxy/route"
 )
 

@@ -5,8 +5,8 @@ import (
 	"strings"
 
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/failure"
-	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/message/failure"
+	"backhand/proxy/internal/message/headers"
 )
 
 // memberReasonHeader tells the front why the member's agent, and not its origin, responded: the

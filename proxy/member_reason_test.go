@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
-	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/message/failure"
 	"backhand/proxy/route"
 )
 

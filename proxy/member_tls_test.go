@@ -21,8 +21,8 @@ import (
 	hosts "backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
 	"backhand/proxy/internal/certtest"
-	"backhand/proxy/internal/headers"
-	"backhand/proxy/internal/pool"
+	"backhand/proxy/internal/message/headers"
+	"backhand/proxy/internal/upstream/pool"
 	"backhand/proxy/route"
 )
 

@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/failure"
-	"backhand/proxy/internal/h2c"
-	"backhand/proxy/internal/headers"
-	"backhand/proxy/internal/socket"
-	"backhand/proxy/internal/stream"
+	"backhand/proxy/internal/codec/h2c"
+	"backhand/proxy/internal/codec/socket"
+	"backhand/proxy/internal/codec/stream"
+	"backhand/proxy/internal/message/failure"
+	"backhand/proxy/internal/message/headers"
 )
 
 // This file has what requests over HTTP/2 and HTTP/3 share.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"backhand/proxy/internal/stream"
+	"backhand/proxy/internal/codec/stream"
 )
 
 // All requests of a burst are admitted before the first reaches its member, here because of a slow

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/socket"
+	"backhand/proxy/internal/codec/socket"
 )
 
 // Package stream presents a WebSocket (RFC 8441, RFC 9220) as an HTTP/1.1 upgrade request.

@@ -6,8 +6,8 @@ import (
 
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/headers"
-	"backhand/proxy/internal/pool"
+	"backhand/proxy/internal/message/headers"
+	"backhand/proxy/internal/upstream/pool"
 )
 
 // hasConnAuth reports whether the request uses connection-based authentication.

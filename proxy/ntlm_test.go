@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
-	"backhand/proxy/internal/pool"
+	"backhand/proxy/internal/upstream/pool"
 	"backhand/proxy/route"
 )
 

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
-	"backhand/proxy/internal/failure"
+	"backhand/proxy/internal/message/failure"
 )
 
 // Outcome is the record of one request. It is valid only until Config.Done returns; see Clone.

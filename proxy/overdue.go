@@ -3,8 +3,8 @@ package proxy
 import (
 	"time"
 
-	"backhand/proxy/internal/hedging"
-	"backhand/proxy/internal/socket"
+	"backhand/proxy/internal/codec/socket"
+	"backhand/proxy/internal/upstream/hedging"
 )
 
 // A request is overdue when it has waited several times longer than similar requests, and its

@@ -13,12 +13,12 @@ import (
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/classify"
 	"backhand/proxy/internal/copies"
-	"backhand/proxy/internal/failure"
-	"backhand/proxy/internal/headers"
-	"backhand/proxy/internal/overload"
-	"backhand/proxy/internal/reloadpage"
+	"backhand/proxy/internal/detect/overload"
+	"backhand/proxy/internal/message/classify"
+	"backhand/proxy/internal/message/failure"
+	"backhand/proxy/internal/message/headers"
+	"backhand/proxy/internal/message/reloadpage"
 )
 
 // admitAtOrigin counts the request at the local origin, unless that exceeds the front's limit.

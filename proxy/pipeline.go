@@ -5,9 +5,9 @@ import (
 	"context"
 	"net/netip"
 
-	"backhand/proxy/internal/filter"
-	"backhand/proxy/internal/hop"
-	"backhand/proxy/internal/router"
+	"backhand/proxy/internal/routing/filter"
+	"backhand/proxy/internal/routing/router"
+	"backhand/proxy/internal/upstream/hop"
 	"backhand/proxy/route"
 )
 

@@ -4,12 +4,12 @@ import (
 	"time"
 
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/failure"
-	"backhand/proxy/internal/filter"
-	"backhand/proxy/internal/headers"
-	"backhand/proxy/internal/hop"
-	"backhand/proxy/internal/overload"
-	"backhand/proxy/internal/reloadpage"
+	"backhand/proxy/internal/detect/overload"
+	"backhand/proxy/internal/message/failure"
+	"backhand/proxy/internal/message/headers"
+	"backhand/proxy/internal/message/reloadpage"
+	"backhand/proxy/internal/routing/filter"
+	"backhand/proxy/internal/upstream/hop"
 )
 
 // A client's reputation decides its place in a queue. The front learns it from the client's

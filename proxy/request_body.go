@@ -9,13 +9,13 @@ import (
 	"time"
 
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/failure"
-	"backhand/proxy/internal/h2c"
-	"backhand/proxy/internal/headers"
-	"backhand/proxy/internal/hedging"
-	"backhand/proxy/internal/pool"
-	"backhand/proxy/internal/socket"
-	"backhand/proxy/internal/spool"
+	"backhand/proxy/internal/codec/h2c"
+	"backhand/proxy/internal/codec/socket"
+	"backhand/proxy/internal/message/failure"
+	"backhand/proxy/internal/message/headers"
+	"backhand/proxy/internal/message/spool"
+	"backhand/proxy/internal/upstream/hedging"
+	"backhand/proxy/internal/upstream/pool"
 )
 
 // maxReplayBytes is how much of a request body is buffered so that it can be resent.

@@ -6,8 +6,8 @@ import (
 	"strconv"
 
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/headers"
-	"backhand/proxy/internal/hop"
+	"backhand/proxy/internal/message/headers"
+	"backhand/proxy/internal/upstream/hop"
 )
 
 // appendHead appends the request line and headers for the attempt's member.

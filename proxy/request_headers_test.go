@@ -16,7 +16,7 @@ import (
 	"backhand/candidacy/candidacytest"
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/message/headers"
 	"backhand/proxy/route"
 )
 

@@ -5,10 +5,10 @@ import (
 	"slices"
 
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/failure"
-	"backhand/proxy/internal/filter"
-	"backhand/proxy/internal/headers"
-	"backhand/proxy/internal/hop"
+	"backhand/proxy/internal/message/failure"
+	"backhand/proxy/internal/message/headers"
+	"backhand/proxy/internal/routing/filter"
+	"backhand/proxy/internal/upstream/hop"
 )
 
 // requestID returns the request's ID, which is valid until x is released. The first call determines

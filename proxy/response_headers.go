@@ -3,9 +3,9 @@ package proxy
 import (
 	"backhand/proxy/errorpage"
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/failure"
-	"backhand/proxy/internal/filter"
-	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/message/failure"
+	"backhand/proxy/internal/message/headers"
+	"backhand/proxy/internal/routing/filter"
 )
 
 // sendHeader completes the headers in x.res and starts the response. Every response passes through

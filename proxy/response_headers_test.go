@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"backhand/candidacy"
-	"backhand/proxy/internal/hop"
+	"backhand/proxy/internal/upstream/hop"
 	"backhand/proxy/route"
 )
 

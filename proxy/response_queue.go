@@ -6,9 +6,9 @@ import (
 	"runtime/debug"
 
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/failure"
-	"backhand/proxy/internal/filter"
-	"backhand/proxy/internal/spool"
+	"backhand/proxy/internal/message/failure"
+	"backhand/proxy/internal/message/spool"
+	"backhand/proxy/internal/routing/filter"
 )
 
 // responseQueue is the filter.Body of a buffered response. It accepts the body at the member's

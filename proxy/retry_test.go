@@ -17,7 +17,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"backhand/proxy/internal/pool"
+	"backhand/proxy/internal/upstream/pool"
 	"backhand/proxy/route"
 )
 

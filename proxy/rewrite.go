@@ -7,11 +7,11 @@ import (
 
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/failure"
-	"backhand/proxy/internal/filter/rewrite"
-	"backhand/proxy/internal/headers"
-	"backhand/proxy/internal/urlmap"
-	"backhand/proxy/internal/urlpath"
+	"backhand/proxy/internal/message/failure"
+	"backhand/proxy/internal/message/headers"
+	"backhand/proxy/internal/message/urlmap"
+	"backhand/proxy/internal/message/urlpath"
+	"backhand/proxy/internal/routing/filter/rewrite"
 )
 
 // upstreamPath returns the path for members, without the path of their own URL.

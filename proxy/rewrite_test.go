@@ -10,10 +10,10 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/filter"
-	"backhand/proxy/internal/headers"
-	"backhand/proxy/internal/router"
-	"backhand/proxy/internal/urlpath"
+	"backhand/proxy/internal/message/headers"
+	"backhand/proxy/internal/message/urlpath"
+	"backhand/proxy/internal/routing/filter"
+	"backhand/proxy/internal/routing/router"
 	"backhand/proxy/route"
 )
 

@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/failure"
-	"backhand/proxy/internal/h2c"
-	"backhand/proxy/internal/headers"
-	"backhand/proxy/internal/socket"
+	"backhand/proxy/internal/codec/h2c"
+	"backhand/proxy/internal/codec/socket"
+	"backhand/proxy/internal/message/failure"
+	"backhand/proxy/internal/message/headers"
 )
 
 // sendAndReadHead sends the request on the current connection and reads the response headers.

@@ -2,10 +2,10 @@ package proxy
 
 import (
 	"backhand/proxy/errorpage"
-	"backhand/proxy/internal/filter/access"
-	"backhand/proxy/internal/filter/redirect"
-	"backhand/proxy/internal/router"
-	"backhand/proxy/internal/when"
+	"backhand/proxy/internal/routing/filter/access"
+	"backhand/proxy/internal/routing/filter/redirect"
+	"backhand/proxy/internal/routing/router"
+	"backhand/proxy/internal/routing/when"
 	"backhand/proxy/route"
 )
 

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"sync"
 
-	"backhand/proxy/internal/hedging"
-	"backhand/proxy/internal/router"
+	"backhand/proxy/internal/routing/router"
+	"backhand/proxy/internal/upstream/hedging"
 	"backhand/proxy/route"
 )
 

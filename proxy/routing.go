@@ -4,14 +4,14 @@ import (
 	"cmp"
 	"strings"
 
-	"backhand/proxy/internal/failure"
-	"backhand/proxy/internal/filter"
-	"backhand/proxy/internal/filter/hold"
-	"backhand/proxy/internal/filter/retry404"
-	"backhand/proxy/internal/headers"
-	"backhand/proxy/internal/router"
-	"backhand/proxy/internal/urlpath"
-	"backhand/proxy/internal/when"
+	"backhand/proxy/internal/message/failure"
+	"backhand/proxy/internal/message/headers"
+	"backhand/proxy/internal/message/urlpath"
+	"backhand/proxy/internal/routing/filter"
+	"backhand/proxy/internal/routing/filter/hold"
+	"backhand/proxy/internal/routing/filter/retry404"
+	"backhand/proxy/internal/routing/router"
+	"backhand/proxy/internal/routing/when"
 )
 
 // routerRequest describes the request to the router of s, which must have its routes.

@@ -12,12 +12,12 @@ import (
 	"time"
 
 	"backhand/gossip/node"
-	"backhand/proxy/internal/hop"
+	"backhand/proxy/internal/upstream/hop"
 	"backhand/proxy/route"
 )
 
 const (
-	usersFile = "internal/htpasswd/testdata/users"
+	usersFile = "internal/routing/htpasswd/testdata/users"
 	tlsProxy  = "10.9.0.1" // a trusted proxy
 )
 
@@ -56,7 +56,7 @@ func (l *lab) getAsHTTPS(client, target string, fields ...string) reply {
 	return l.sendTo(frontAddr, tlsProxy, rawRequest("GET", target, append(fields, "X-Forwarded-Proto: https", "X-Forwarded-For: "+client)...))
 }
 
-// newExplainHandler returns a Handler with the given routes, for tests that only call Explain.
+// newExplainHandler returns a Proxy with the given routes, for tests that only call Explain.
 func newExplainHandler(t testing.TB, list ...route.Route) *Proxy {
 	rs, err := NewRoutes(list)
 	if err != nil {

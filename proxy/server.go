@@ -17,11 +17,11 @@ import (
 	"syscall"
 	"time"
 
-	"backhand/proxy/internal/filter"
-	"backhand/proxy/internal/h2"
-	"backhand/proxy/internal/headers"
-	"backhand/proxy/internal/proxyprotocol"
-	"backhand/proxy/internal/socket"
+	"backhand/proxy/internal/codec/h2"
+	"backhand/proxy/internal/codec/proxyprotocol"
+	"backhand/proxy/internal/codec/socket"
+	"backhand/proxy/internal/message/headers"
+	"backhand/proxy/internal/routing/filter"
 )
 
 // ServerConfig holds the connection settings of one listener. A reload may replace it.

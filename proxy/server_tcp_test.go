@@ -17,7 +17,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"backhand/proxy/internal/proxyprotocol"
+	"backhand/proxy/internal/codec/proxyprotocol"
 )
 
 // keyPair returns a server configuration for example.com and 127.0.0.1, and a client configuration

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
-	"backhand/proxy/internal/waitqueue"
+	"backhand/proxy/internal/routing/waitqueue"
 )
 
 // A request whose session is on a member that is away waits for that member, the owner, before it

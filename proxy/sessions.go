@@ -6,8 +6,8 @@ import (
 
 	"backhand/candidacy"
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/headers"
-	"backhand/proxy/internal/router"
+	"backhand/proxy/internal/message/headers"
+	"backhand/proxy/internal/routing/router"
 )
 
 // newSessions returns the sessions of the farms that the routes name. rs may be nil.

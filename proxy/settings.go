@@ -17,12 +17,12 @@ import (
 	"backhand/gossip/admit"
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/filter"
-	"backhand/proxy/internal/hop"
-	"backhand/proxy/internal/pool"
-	"backhand/proxy/internal/router"
-	"backhand/proxy/internal/stream"
-	"backhand/proxy/internal/urlpath"
+	"backhand/proxy/internal/codec/stream"
+	"backhand/proxy/internal/message/urlpath"
+	"backhand/proxy/internal/routing/filter"
+	"backhand/proxy/internal/routing/router"
+	"backhand/proxy/internal/upstream/hop"
+	"backhand/proxy/internal/upstream/pool"
 	"backhand/proxy/route"
 )
 

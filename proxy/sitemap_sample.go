@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"backhand/gossip/node"
-	"backhand/proxy/internal/sitemap"
+	"backhand/proxy/internal/copies/sitemap"
 )
 
 const maxSampledFiles, maxSampledBytes = 16, 1 << 20

@@ -5,9 +5,9 @@ import (
 
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/filter"
-	"backhand/proxy/internal/headers"
-	"backhand/proxy/internal/hedging"
+	"backhand/proxy/internal/message/headers"
+	"backhand/proxy/internal/routing/filter"
+	"backhand/proxy/internal/upstream/hedging"
 )
 
 // maxStoredBody limits the body of a storedResponse.

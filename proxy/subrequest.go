@@ -10,12 +10,12 @@ import (
 	"backhand/candidacy"
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/failure"
-	"backhand/proxy/internal/filter"
-	"backhand/proxy/internal/headers"
-	"backhand/proxy/internal/memory"
-	"backhand/proxy/internal/socket"
-	"backhand/proxy/internal/urlpath"
+	"backhand/proxy/internal/codec/socket"
+	"backhand/proxy/internal/message/failure"
+	"backhand/proxy/internal/message/headers"
+	"backhand/proxy/internal/message/memory"
+	"backhand/proxy/internal/message/urlpath"
+	"backhand/proxy/internal/routing/filter"
 	"backhand/proxy/route"
 )
 

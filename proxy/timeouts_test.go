@@ -16,9 +16,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"backhand/gossip/node"
-	"backhand/proxy/internal/failure"
-	"backhand/proxy/internal/pool"
-	"backhand/proxy/internal/socket"
+	"backhand/proxy/internal/codec/socket"
+	"backhand/proxy/internal/message/failure"
+	"backhand/proxy/internal/upstream/pool"
 	"backhand/proxy/route"
 )
 

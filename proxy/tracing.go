@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/headers"
-	"backhand/proxy/internal/tracecontext"
+	"backhand/proxy/internal/message/headers"
+	"backhand/proxy/internal/message/tracecontext"
 )
 
 // Tracing enables W3C Trace Context. Each request joins the trace in its traceparent header or

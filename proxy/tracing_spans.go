@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"backhand/gossip/node"
-	"backhand/proxy/internal/failure"
-	"backhand/proxy/internal/router"
-	"backhand/proxy/internal/tracecontext"
-	"backhand/proxy/internal/urlpath"
+	"backhand/proxy/internal/message/failure"
+	"backhand/proxy/internal/message/tracecontext"
+	"backhand/proxy/internal/message/urlpath"
+	"backhand/proxy/internal/routing/router"
 )
 
 const (

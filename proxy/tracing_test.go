@@ -16,7 +16,7 @@ import (
 
 	"backhand/gossip/admit"
 	"backhand/gossip/node"
-	"backhand/proxy/internal/tracecontext"
+	"backhand/proxy/internal/message/tracecontext"
 	"backhand/proxy/route"
 )
 

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"backhand/gossip/node"
-	"backhand/proxy/internal/failure"
-	"backhand/proxy/internal/filter"
-	"backhand/proxy/internal/headers"
-	"backhand/proxy/internal/socket"
+	"backhand/proxy/internal/codec/socket"
+	"backhand/proxy/internal/message/failure"
+	"backhand/proxy/internal/message/headers"
+	"backhand/proxy/internal/routing/filter"
 )
 
 // switchProtocols relays a 101 and then runs the tunnel (RFC 9110, section 7.8). Any method and

@@ -19,8 +19,8 @@ import (
 
 	hosts "backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
-	"backhand/proxy/internal/pool"
-	"backhand/proxy/internal/socket"
+	"backhand/proxy/internal/codec/socket"
+	"backhand/proxy/internal/upstream/pool"
 	"backhand/proxy/route"
 )
 

@@ -4,7 +4,7 @@ import (
 	"net"
 	"net/netip"
 
-	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/message/headers"
 )
 
 // Vacate ends the connections to a local address that is about to move to another host, and reports

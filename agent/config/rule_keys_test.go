@@ -11,7 +11,7 @@ import (
 // This package's lists of route settings must match the table of rule kinds in the router. That
 // table is not exported, so the test reads its source file.
 func TestKeyListsMatchTheRuleKindsOfTheProxy(t *testing.T) {
-	source, err := os.ReadFile("../../proxy/internal/router/rule_kinds.go")
+	source, err := os.ReadFile("../../proxy/internal/routing/router/rule_kinds.go")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,7 +34,7 @@ func TestKeyListsMatchTheRuleKindsOfTheProxy(t *testing.T) {
 	} {
 		got, want := slices.Sorted(slices.Values(lists[0])), slices.Compact(slices.Sorted(slices.Values(lists[1])))
 		if !slices.Equal(got, want) {
-			t.Errorf("%s is %v, but proxy/internal/router/rule_kinds.go has %v", name, got, want)
+			t.Errorf("%s is %v, but proxy/internal/routing/router/rule_kinds.go has %v", name, got, want)
 		}
 	}
 }

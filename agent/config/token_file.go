@@ -117,7 +117,7 @@ func parseTokenLine(words []string) (t Token, problem string) {
 	return t, ""
 }
 
-// isToken reports whether s has the token syntax that package status/athena accepts.
+// isToken reports whether s has the token syntax that package agent/athena accepts.
 func isToken(s string) bool {
 	return len(s) >= minTokenLen && len(s) <= maxTokenLen && strings.IndexFunc(s, func(r rune) bool { return r <= ' ' || r > '~' }) < 0
 }

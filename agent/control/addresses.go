@@ -7,7 +7,7 @@ import (
 	"net/netip"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/sharedip"
+	"backhand/agent/internal/failover/sharedip"
 )
 
 // SharedAddress is the status of one of the virtual IP addresses in [config.Addresses].

@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"time"
 
-	"backhand/agent/internal/component"
+	"backhand/agent/internal/process/component"
 	"backhand/gossip/pace"
 )
 

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/component"
-	"backhand/agent/internal/hostnet"
+	"backhand/agent/internal/process/component"
+	"backhand/agent/internal/process/hostnet"
 	"backhand/gossip/wire"
 	"backhand/proxy"
 	"backhand/status"

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"backhand/agent/internal/eventlog"
+	"backhand/agent/internal/report/eventlog"
 	"backhand/status"
 )
 

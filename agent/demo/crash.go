@@ -8,7 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"backhand/agent/internal/hostnet"
+	"backhand/agent/internal/process/hostnet"
 	"backhand/gossip"
 )
 

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"backhand/agent/internal/hostnet/hostnettest"
+	"backhand/agent/internal/process/hostnet/hostnettest"
 	"backhand/gossip"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"backhand/agent"
 	"backhand/agent/config"
-	"backhand/agent/internal/hostnet"
+	"backhand/agent/internal/process/hostnet"
 	"backhand/candidacy"
 )
 

@@ -4,7 +4,7 @@ import (
 	"net/netip"
 	"sync/atomic"
 
-	"backhand/agent/internal/hostnet"
+	"backhand/agent/internal/process/hostnet"
 	"backhand/gossip"
 )
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"backhand/agent/internal/hostnet"
+	"backhand/agent/internal/process/hostnet"
 	"backhand/gossip/node"
 	"backhand/gossip/pace"
 )

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"backhand/agent/internal/component/componenttest"
+	"backhand/agent/internal/process/component/componenttest"
 )
 
 const serveWeb = "[[serve]]\nfarm = 'web'\norigin = 'http://127.0.0.1:1'\n"

@@ -11,9 +11,9 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/control"
-	"backhand/agent/internal/component"
-	"backhand/agent/internal/sharedip"
-	"backhand/agent/internal/splits"
+	"backhand/agent/internal/cluster/splits"
+	"backhand/agent/internal/failover/sharedip"
+	"backhand/agent/internal/process/component"
 	"backhand/gossip/text/spelling"
 	"backhand/proxy/route"
 	"backhand/status"

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"backhand/agent/internal/component/componenttest"
+	"backhand/agent/internal/process/component/componenttest"
 	"backhand/status"
 )
 

@@ -17,9 +17,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
+	"backhand/agent/athena"
 	"backhand/agent/config"
 	"backhand/gossip/text/human"
-	"backhand/status/athena"
 )
 
 const (

@@ -83,9 +83,9 @@
 //     remains. TestCostlySearchesGoLast.
 //   - Newest page first (fair_queue.go): only page loads, and while four have waited 2 s.
 //     TestNewestNavigationGoesFirstInAStandingQueue.
-//   - Strangers (proxy/internal/overload/history.go): only reorders; ends with the third request.
+//   - Strangers (proxy/internal/detect/overload/history.go): only reorders; ends with the third request.
 //     TestNewVisitorsPassACrawlerWithManyAddresses.
-//   - Reload page (proxy/reputation.go, proxy/internal/reloadpage): once per navigation, and only
+//   - Reload page (proxy/reputation.go, proxy/internal/message/reloadpage): once per navigation, and only
 //     in a queue. TestReloadPageInBrowsers.
 //   - Sessions leave a broken member (session_failures.go): only clients that have met a failure,
 //     unless it is demoted. TestRandomSessionFaults.

@@ -20,7 +20,7 @@ import (
 
 	"backhand/gossip/text/human"
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/message/headers"
 )
 
 // MaxSize is the size limit of a page in bytes. It leaves space for inline images and fonts.

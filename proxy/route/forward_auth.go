@@ -4,8 +4,8 @@ import (
 	"time"
 
 	"backhand/candidacy"
-	"backhand/proxy/internal/filter/forwardauth"
-	"backhand/proxy/internal/filter/header"
+	"backhand/proxy/internal/routing/filter/forwardauth"
+	"backhand/proxy/internal/routing/filter/header"
 )
 
 // ForwardAuth lets an external service decide on each request. A 2xx response admits the request,

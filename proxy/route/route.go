@@ -16,7 +16,7 @@ import (
 	"strings"
 
 	"backhand/candidacy"
-	"backhand/proxy/internal/filter/rewrite"
+	"backhand/proxy/internal/routing/filter/rewrite"
 )
 
 // Route maps requests to a farm and a chain, a redirect, or a fixed response. A route with only

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"backhand/proxy/errorpage"
-	"backhand/proxy/internal/filter/header"
+	"backhand/proxy/internal/routing/filter/header"
 )
 
 // Rules are a route's access rules, limits and header changes. The agent that accepts the client

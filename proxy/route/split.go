@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"backhand/gossip/node"
-	"backhand/proxy/internal/hop"
+	"backhand/proxy/internal/upstream/hop"
 )
 
 // maxSplitFarms is the maximum number of farms in a Split.

@@ -14,7 +14,7 @@ import (
 
 	"backhand/gossip/text/human"
 	"backhand/status"
-	"backhand/status/internal/clientaddr"
+	"backhand/status/clientaddr"
 )
 
 // DefaultPrefix is the default path of the status page, as was customary with mod_backhand.

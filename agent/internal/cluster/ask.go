@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"backhand/agent/internal/channel"
+	"backhand/agent/internal/cluster/channel"
 	"backhand/gossip/node"
 	"backhand/gossip/pace"
 )

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"backhand/agent/internal/channel"
+	"backhand/agent/internal/cluster/channel"
 	"backhand/gossip/node"
 )
 

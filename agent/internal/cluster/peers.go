@@ -13,7 +13,7 @@ import (
 	"slices"
 	"time"
 
-	"backhand/agent/internal/channel"
+	"backhand/agent/internal/cluster/channel"
 	"backhand/gossip/node"
 )
 

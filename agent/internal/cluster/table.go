@@ -10,8 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"backhand/agent/internal/replicated"
-	"backhand/agent/internal/statedir"
+	"backhand/agent/internal/cluster/replicated"
+	"backhand/agent/internal/process/statedir"
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
 	"backhand/gossip/pace"

@@ -12,8 +12,8 @@ import (
 	"unicode/utf8"
 
 	"backhand/agent/control"
-	"backhand/agent/internal/component"
 	"backhand/agent/internal/deploy/rollout"
+	"backhand/agent/internal/process/component"
 	"backhand/gossip/node"
 	"backhand/gossip/text/human"
 )

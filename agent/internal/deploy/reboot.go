@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"backhand/agent/internal/deploy/rollout"
-	"backhand/agent/internal/statedir"
+	"backhand/agent/internal/process/statedir"
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
 	"backhand/gossip/pace"

@@ -28,12 +28,12 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/farm"
 	"backhand/agent/healthcheck"
-	"backhand/agent/internal/clienttls"
-	"backhand/agent/internal/component"
-	"backhand/agent/internal/dnscache"
-	"backhand/agent/internal/dnsmembers"
+	"backhand/agent/internal/certs/clienttls"
+	"backhand/agent/internal/health/dnsmembers"
+	"backhand/agent/internal/interop/farmstore"
+	"backhand/agent/internal/process/component"
+	"backhand/agent/internal/process/dnscache"
 	"backhand/gossip/node"
 )
 
@@ -41,7 +41,7 @@ import (
 // replicas of those that have a host name. Results are not shared with other agents.
 type Checker struct {
 	component.Base
-	Store           *farm.Store
+	Store           *farmstore.Store
 	DNSCache        *dnscache.Cache
 	WrapDial        DialWrapper // may be nil
 	Snapshot        func() *node.Snapshot

@@ -17,10 +17,10 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/farm"
 	"backhand/agent/healthcheck"
-	"backhand/agent/internal/component/componenttest"
-	"backhand/agent/internal/dnscache"
+	"backhand/agent/internal/interop/farmstore"
+	"backhand/agent/internal/process/component/componenttest"
+	"backhand/agent/internal/process/dnscache"
 	"backhand/gossip/node"
 )
 
@@ -74,7 +74,7 @@ func TestReloadRestartsOnlyChangedChecks(t *testing.T) {
 		return componenttest.LoadConfig(t, fmt.Sprintf("[[farm]]\nname = 'web'\ncheck = 'tcp'\nmember = ["+
 			"{ name = 'fixed', url = 'http://%v' }, { name = 'moved', url = 'http://%v' }]", fixed.Addr(), listenOnLoopback(t).Addr()))
 	}
-	store, err := farm.New(farm.Config{Self: node.NewID()})
+	store, err := farmstore.New(farmstore.Config{Self: node.NewID()})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -21,9 +21,9 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/healthcheck"
-	"backhand/agent/internal/component"
-	"backhand/agent/internal/dnscache"
-	"backhand/agent/internal/upgrade"
+	"backhand/agent/internal/process/component"
+	"backhand/agent/internal/process/dnscache"
+	"backhand/agent/internal/process/upgrade"
 	"backhand/gossip/admit"
 	"backhand/gossip/node"
 )

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/dnscache"
+	"backhand/agent/internal/process/dnscache"
 )
 
 // Health checks must send a PROXY protocol header to an origin that expects one, and to no other

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/dnscache"
+	"backhand/agent/internal/process/dnscache"
 )
 
 func TestPagesAreFollowedWithinTheirSite(t *testing.T) {

@@ -11,8 +11,8 @@ import (
 
 	"backhand/agent/config"
 	"backhand/agent/healthcheck"
-	"backhand/agent/internal/dnscache"
-	"backhand/agent/internal/dnsmembers"
+	"backhand/agent/internal/health/dnsmembers"
+	"backhand/agent/internal/process/dnscache"
 	"backhand/gossip/node"
 )
 

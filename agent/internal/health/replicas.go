@@ -9,9 +9,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"backhand/agent/internal/component"
-	"backhand/agent/internal/dnsmembers"
-	"backhand/agent/internal/upgrade"
+	"backhand/agent/internal/health/dnsmembers"
+	"backhand/agent/internal/process/component"
+	"backhand/agent/internal/process/upgrade"
 	"backhand/gossip/node"
 	"backhand/gossip/pace"
 )

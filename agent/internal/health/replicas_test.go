@@ -17,9 +17,9 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/component"
-	"backhand/agent/internal/component/componenttest"
-	"backhand/agent/internal/dnscache"
+	"backhand/agent/internal/process/component"
+	"backhand/agent/internal/process/component/componenttest"
+	"backhand/agent/internal/process/dnscache"
 	"backhand/candidacy"
 	"backhand/candidacy/candidacytest"
 	"backhand/gossip/gossiptest/lab"

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/component"
-	"backhand/agent/internal/listeners"
+	"backhand/agent/internal/process/component"
+	"backhand/agent/internal/process/listeners"
 	"backhand/gossip/node"
 	"backhand/gossip/pace"
 )

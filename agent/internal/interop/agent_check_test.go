@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/component"
-	"backhand/agent/internal/component/componenttest"
-	"backhand/agent/internal/hostnet"
-	"backhand/agent/internal/listeners"
+	"backhand/agent/internal/process/component"
+	"backhand/agent/internal/process/component/componenttest"
+	"backhand/agent/internal/process/hostnet"
+	"backhand/agent/internal/process/listeners"
 	"backhand/gossip/node"
 )
 

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/component"
-	"backhand/agent/internal/upgrade"
+	"backhand/agent/internal/process/component"
+	"backhand/agent/internal/process/upgrade"
 	"backhand/gossip"
 	"backhand/gossip/finding"
 	"backhand/gossip/heartbeat"

@@ -19,9 +19,9 @@ import (
 
 	"backhand/proxy/errorpage"
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/compression"
-	"backhand/proxy/internal/headers"
-	"backhand/proxy/internal/memory"
+	"backhand/proxy/internal/message/compression"
+	"backhand/proxy/internal/message/headers"
+	"backhand/proxy/internal/message/memory"
 )
 
 // MaxBody limits the uncompressed body of a copy.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/message/headers"
 )
 
 const (

@@ -52,7 +52,7 @@ package copies
 import (
 	"time"
 
-	"backhand/proxy/internal/filter"
+	"backhand/proxy/internal/routing/filter"
 )
 
 // Keep is the filter for keep_copies: the age up to which a copy may replace an error. A negative

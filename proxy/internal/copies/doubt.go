@@ -9,7 +9,7 @@ import (
 
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/message/headers"
 )
 
 // A client's refusal may mean that a page has been withdrawn, or only that this client is not

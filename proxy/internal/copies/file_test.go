@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"backhand/proxy/internal/memory"
+	"backhand/proxy/internal/message/memory"
 )
 
 // Store.Save of release 1.10 has written the file.

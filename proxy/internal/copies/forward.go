@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/message/headers"
 )
 
 // forward is the redirect of a home page. In an outage, a page with the same effect replaces it,

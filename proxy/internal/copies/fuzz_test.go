@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/headers"
-	"backhand/proxy/internal/memory"
+	"backhand/proxy/internal/message/headers"
+	"backhand/proxy/internal/message/memory"
 )
 
 func FuzzTarget(f *testing.F) {

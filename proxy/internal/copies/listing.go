@@ -4,8 +4,8 @@ import (
 	"net/url"
 	"time"
 
-	"backhand/proxy/internal/memory"
-	"backhand/proxy/internal/sitemap"
+	"backhand/proxy/internal/copies/sitemap"
+	"backhand/proxy/internal/message/memory"
 )
 
 const (

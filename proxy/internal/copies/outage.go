@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/classify"
+	"backhand/proxy/internal/message/classify"
 )
 
 const (

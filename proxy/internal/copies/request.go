@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/classify"
-	"backhand/proxy/internal/headers"
+	"backhand/proxy/internal/message/classify"
+	"backhand/proxy/internal/message/headers"
 )
 
 // maxTarget limits the length of a URL with a copy.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/sitemap"
+	"backhand/proxy/internal/copies/sitemap"
 	"backhand/proxy/route"
 )
 

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"backhand/proxy/h1"
-	"backhand/proxy/internal/classify"
-	"backhand/proxy/internal/memory"
+	"backhand/proxy/internal/message/classify"
+	"backhand/proxy/internal/message/memory"
 	"backhand/proxy/route"
 )
 

@@ -21,8 +21,8 @@ import (
 	"backhand/gossip/admit"
 	"backhand/gossip/node"
 	"backhand/proxy"
-	"backhand/proxy/internal/pool"
 	"backhand/proxy/internal/proxytest"
+	"backhand/proxy/internal/upstream/pool"
 	"backhand/proxy/route"
 )
 

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"backhand/agent/config"
-	"backhand/agent/internal/athenaapi"
+	"backhand/agent/internal/interop/athenaapi"
 	"backhand/candidacy"
 	"backhand/gossip"
 	"backhand/gossip/node"

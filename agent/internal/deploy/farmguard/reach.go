@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"backhand/agent/internal/probes"
+	"backhand/agent/internal/health/probes"
 	"backhand/gossip/node"
 	"backhand/gossip/pace"
 )

@@ -6,7 +6,7 @@ import (
 	"time"
 	"unicode"
 
-	"backhand/agent/internal/pages"
+	"backhand/agent/internal/health/pages"
 	"backhand/gossip/node"
 	"backhand/gossip/text/human"
 	"backhand/proxy"

@@ -1,0 +1,107 @@
+package router
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"backhand/proxy/internal/message/failure"
+	"backhand/proxy/internal/routing/filter"
+)
+
+// Most applications serve their pages under any host, so a rule for a site's name would be useless if
+// a route without a host led to the same farm. Requests for an IP address therefore get the rules of
+// the farm's guarded names. An unlisted name may be a public site of the same application, so it gets
+// them only if the routes are known to list every real name.
+
+// maxGuardedNames bounds the work for one request. A farm with more refuses other names altogether.
+const maxGuardedNames = 64
+
+// indexGuardedNames sets t.guardedNames.
+func (t *Table) indexGuardedNames() {
+	servesOtherNames := func(r *Route) bool { return r.Farm != "" && len(r.Host) == 0 && !r.NoInherit }
+	if !t.HasOrigin && !slices.ContainsFunc(t.Routes.All(), servesOtherNames) {
+		return
+	}
+	t.guardedNames = map[string][]string{}
+	for _, r := range t.Routes.All() {
+		refusesSomebody := func(k auditKind) bool { return !r.rules[k].Has(filter.CountsRequests) }
+		if len(r.Host) == 0 || !slices.ContainsFunc(guardKindsOf(r), refusesSomebody) {
+			continue
+		}
+		name, farms := r.hosts()[0], t.Routes.farmsOf(r)
+		if t.HasOrigin {
+			farms = append(farms, t.OriginFarm)
+		}
+		for _, farm := range farms {
+			if names := t.guardedNames[farm]; len(names) <= maxGuardedNames && !slices.Contains(names, name) {
+				t.guardedNames[farm] = append(names, name)
+			}
+		}
+	}
+}
+
+// isOtherName reports whether a request that r serves gets the rules of the guarded names.
+func (t *Table) isOtherName(r *Route, host string) bool {
+	return len(t.guardedNames) > 0 && len(r.Host) == 0 && r.HostRegex == "" &&
+		(t.ListsAllNames || isAddress(host)) && !t.Routes.listsHost(host)
+}
+
+// isAddress reports whether a normalized host is an IP address, or missing.
+func isAddress(host string) bool {
+	return strings.Contains(host, ":") || strings.Trim(host, "0123456789.") == ""
+}
+
+// listsHost reports whether some route has the host, or a wildcard for it.
+func (rs *Routes) listsHost(host string) bool {
+	for _, hs := range rs.byPort {
+		if hs.lists(host) {
+			return true
+		}
+	}
+	return rs.anyPort.lists(host)
+}
+
+func (hs *hostRoutes) lists(host string) bool {
+	for domain := host; domain != ""; {
+		_, domain, _ = strings.Cut(domain, ".")
+		if hs.wildcard[domain] != nil {
+			return true
+		}
+	}
+	return hs.exact[host] != nil
+}
+
+// appendRulesOfNames appends the rules that protect the target under the guarded names of a farm.
+func (a Arrival) appendRulesOfNames(rules []*filter.Rule, farm string) (_ []*filter.Rule, err error) {
+	names := a.table.guardedNames[farm]
+	if len(names) > maxGuardedNames {
+		return nil, failure.New(failure.ClientNotAllowed, fmt.Errorf("no route lists the host, and more than %d "+
+			"names of the farm have access rules: add a route for it", maxGuardedNames))
+	}
+	a.access = nil // a route without a host replaces no rule of a name
+	for i := 0; i < len(names) && err == nil; i++ {
+		a.search.host = names[i]
+		rules, err = a.appendRulesOfHost(rules, farm)
+	}
+	return rules, err
+}
+
+// exampleOtherHosts returns hosts with which a client may reach the routes without a host: some names
+// that have no farm of their own, and one that no route lists.
+func (t *Table) exampleOtherHosts() (hosts []string) {
+	for _, r := range t.Routes.All() {
+		for _, host := range sampleHosts(r) {
+			if r.isTerminal || !t.ListsAllNames || len(hosts) == maxScannedHosts || slices.Contains(hosts, host) {
+				continue
+			}
+			routing, _ := t.Routes.find(nil, routeSearch{host: host, prefixOnly: true, skip: testsRequest}, "/", 0).Split()
+			if via := routing.Terminal(); via == nil || len(via.Host) == 0 {
+				hosts = append(hosts, host)
+			}
+		}
+	}
+	return append(hosts, "other.example")
+}
+
+func testsRequest(r *Route) bool { return r.when != nil || len(r.Files) > 0 }
