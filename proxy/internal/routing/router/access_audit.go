@@ -251,12 +251,12 @@ func (a *accessAudit) entersOtherDirectory(o, p *Route) bool {
 		return false
 	}
 	serving := a.table.Routes.servingRoutes(p)
-	return !slices.ContainsFunc(serving, func(via *Route) bool {
+	return !slices.ContainsFunc(serving, func(forwarder *Route) bool {
 		shadows := func(r *Route) bool {
-			loses := func(host string) bool { return !routePrecedes(r, via, host) }
+			loses := func(host string) bool { return !routePrecedes(r, forwarder, host) }
 			return routeCovers(r, p) && !slices.ContainsFunc(p.hosts(), loses)
 		}
-		dir, _ := targetScope(p, via)
+		dir, _ := targetScope(p, forwarder)
 		return (prefixCovers(dir, o.targetDir) || prefixCovers(o.targetDir, dir)) && !slices.ContainsFunc(serving, shadows)
 	})
 }

@@ -43,16 +43,16 @@ type ambiguityCheck struct {
 
 // interpretation is the fate of a request with a normalized path.
 type interpretation struct {
-	routing Matches
-	via     *Route         // the terminal route, the route of the local origin, or nil
-	rules   []*filter.Rule // the access rules, with those of the destination
-	target  destination    // its farm is "" if no member receives the request
-	isValid bool           // the rewrite and the search for rules have succeeded
+	routing   Matches
+	forwarder *Route         // the terminal route, the route of the local origin, or nil
+	rules     []*filter.Rule // the access rules, with those of the destination
+	target    destination    // its farm is "" if no member receives the request
+	isValid   bool           // the rewrite and the search for rules have succeeded
 }
 
 // hasFarmsOf reports whether both interpretations lead to members, and of the same farms.
 func (i interpretation) hasFarmsOf(other interpretation) bool {
-	return i.target.farm != "" && i.target.farm == other.target.farm && slices.Equal(i.via.farms, other.via.farms)
+	return i.target.farm != "" && i.target.farm == other.target.farm && slices.Equal(i.forwarder.farms, other.forwarder.farms)
 }
 
 // run returns an error unless the request may follow found, the routes of its normalized path.
@@ -80,22 +80,22 @@ func literalPath(path string) urlpath.Path { return urlpath.Path{Raw: path, Norm
 
 func (c ambiguityCheck) interpret(routes Matches, path string, parse func(string) urlpath.Path) interpretation {
 	routing, access := routes.Split()
-	i := interpretation{routing: routing, via: routing.Terminal(), isValid: true}
+	i := interpretation{routing: routing, forwarder: routing.Terminal(), isValid: true}
 	i.rules = AppendRules(nil, nil, access, len(routing))
-	if i.via == nil {
-		i.via = c.table.originRoute
+	if i.forwarder == nil {
+		i.forwarder = c.table.originRoute
 	}
-	if i.via == nil || i.via.Farm == "" {
+	if i.forwarder == nil || i.forwarder.Farm == "" {
 		return i
 	}
 	search, query := c.search, ""
 	if search.req != nil { // otherwise no route has a template
 		query = search.req.Query
 	}
-	i.target, i.isValid = i.via.destinationOf(search.host, path, query)
-	if i.isValid && c.table.ChecksDestination(i.via, search.host) {
+	i.target, i.isValid = i.forwarder.destinationOf(search.host, path, query)
+	if i.isValid && c.table.ChecksDestination(i.forwarder, search.host) {
 		if search.req != nil {
-			search.req = withQueryOf(search.req, i.via, i.target)
+			search.req = withQueryOf(search.req, i.forwarder, i.target)
 		}
 		a := Arrival{table: c.table, search: search, routing: routing, access: access}
 		a.target, a.query = parse(i.target.path), i.target.query
@@ -109,28 +109,28 @@ func (c ambiguityCheck) interpret(routes Matches, path string, parse func(string
 // compare returns the reason why a request cannot follow own although a member may interpret its
 // path as path, or "".
 func (c ambiguityCheck) compare(own, other interpretation, path string, w urlpath.Quirks) string {
-	if own.via == other.via {
+	if own.forwarder == other.forwarder {
 		return c.compareRules(own, other)
 	}
 	if !own.hasFarmsOf(other) {
 		return otherFarm
 	}
 	// A rewrite relies on its prefix being at the beginning of the raw path.
-	if own.via.To != "" && !prefixCovers(own.via.prefix, urlpath.WithoutParameters(path)) {
+	if own.forwarder.To != "" && !prefixCovers(own.forwarder.prefix, urlpath.WithoutParameters(path)) {
 		return otherDestination
 	}
 	received := own.target
-	if own.via.template != nil {
+	if own.forwarder.template != nil {
 		received.path = urlpath.NormalizeWith(received.path, w)
 	} else {
-		received, _ = own.via.destinationOf(c.search.host, path, received.query)
+		received, _ = own.forwarder.destinationOf(c.search.host, path, received.query)
 	}
 	if reason := c.compareRules(own, other); reason != "" || received == other.target {
 		return reason
 	}
 	// The client could also have asked for the rewritten path itself.
 	direct := c.interpret(c.table.Routes.find(nil, c.search, received.path, w), received.path, literalPath)
-	if !own.hasFarmsOf(direct) || direct.via.rewrites() {
+	if !own.hasFarmsOf(direct) || direct.forwarder.rewrites() {
 		return otherDestination
 	}
 	return c.compareRules(own, direct)

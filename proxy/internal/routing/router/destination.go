@@ -94,17 +94,17 @@ func (r *Route) invertTemplate(guardedPrefixes []string) inverseTemplate {
 }
 
 // targetScope returns the directory or file on the members that contains the destinations of all
-// requests that r matches and via serves. exact is false if r's paths lead to only a part of it.
-func targetScope(r, via *Route) (scope string, exact bool) {
-	switch isNarrower := len(r.prefix) > len(via.prefix); {
-	case !via.rewrites():
-		return max(r.prefix, via.prefix), true // one begins with the other
-	case via.template != nil:
-		return strings.TrimRight(urlpath.Normalize(via.template.FixedPath()+"/"), "/"), !isNarrower
+// requests that r matches and forwarder serves. exact is false if r's paths lead to only a part of it.
+func targetScope(r, forwarder *Route) (scope string, exact bool) {
+	switch isNarrower := len(r.prefix) > len(forwarder.prefix); {
+	case !forwarder.rewrites():
+		return max(r.prefix, forwarder.prefix), true // one begins with the other
+	case forwarder.template != nil:
+		return strings.TrimRight(urlpath.Normalize(forwarder.template.FixedPath()+"/"), "/"), !isNarrower
 	case isNarrower:
-		return via.targetDir + r.prefix[len(via.prefix):], true
+		return forwarder.targetDir + r.prefix[len(forwarder.prefix):], true
 	}
-	return via.targetDir, true
+	return forwarder.targetDir, true
 }
 
 // prepareDestinations sets up the lookups of this file.

@@ -1,453 +1,204 @@
 package router
 
 import (
-	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 
-	"backhand/proxy/internal/message/urlpath"
 	"backhand/proxy/internal/routing/filter"
-	"backhand/proxy/internal/routing/when"
-	"backhand/proxy/route"
 )
 
-// This file finds requests that reach a protected destination under another URL. The two URLs of
-// one destination differ in their beginnings, as /en/admin and /admin do. For each such pair of
-// beginnings, the solver searches for a common rest, and the router confirms the result.
-
-// maxAliases bounds the pairs of beginnings that are tried for two routes.
-const maxAliases = 32
-
-// checkDestinations looks for other URLs that lead to the destinations that p protects.
-func (a *accessAudit) checkDestinations(p *Route) {
-	kinds := guardKindsOf(p)
-	if len(kinds) == 0 || a.entrances.groups == nil {
-		return
-	}
-	serving := a.table.Routes.servingRoutes(p)
-	if o := a.table.originRoute; o != nil && (!p.isTerminal || refusesPath(p)) {
-		serving = append(serving, o)
-	}
-	for _, via := range serving {
-		if !protectsDestinations(p, via) {
-			continue
-		}
-		for _, o := range append(a.findEntrances(p, via, kinds), a.findEntrancesOfOtherSites(p, via)...) {
-			keepsPath := (!o.rewrites() && !via.rewrites()) || (o.Route == via && via.template == nil)
-			if len(a.found) == maxBypasses {
-				return
-			} else if keepsPath && !o.isFallback {
-				continue // the other checks cover requests with the same path
-			} else if o.template != nil && via.template != nil && o.template.Excludes(via.template) {
-				continue
-			}
-			for _, k := range kinds {
-				if g := (guard{p, via, k}); !g.isReplacedBy(o.Route, o.Route) {
-					a.checkEntrance(g, o)
-				}
-			}
-		}
-	}
-	a.checkOtherFarms(p, kinds)
-}
-
-// checkOtherFarms looks for rewrites to a protected path whose own URL goes to another farm. They
-// count only on a farm that would otherwise serve that URL, and so probably has the same pages.
-func (a *accessAudit) checkOtherFarms(p *Route, kinds []auditKind) {
-	if p.Farm == "" || p.matchesAllPaths() || p.rewrites() {
-		return
-	}
-	for _, via := range append(a.table.Routes.scopes().overlapping(p), a.table.originRoute) {
-		if via == nil || via == p || via.Farm == "" || via.rewrites() || !routesOverlap(p, via) {
-			continue
-		}
-		entrances := slices.DeleteFunc(a.findEntrances(p, via, kinds), func(o entrance) bool {
-			return !o.rewrites() || a.matchesEveryAlias(guard{route: p, via: via}, o.Route)
-		})
-		for _, o := range entrances {
-			for _, k := range kinds {
-				g := guard{p, via, k}
-				if !diverts(p, via, o.farm) || g.rule().Has(filter.CountsRequests) || g.isReplacedBy(o.Route, o.Route) {
-					continue
-				}
-				q := newDestinationQuery(g, o)
-				q.hasOwnFarm = true
-				for _, q.listener = range a.listenersOf(p, via, o.Route) {
-					q.protectedPort = q.listener.Port
-					a.runDestinationQuery(q)
-				}
-			}
-		}
-	}
-}
-
-// diverts reports whether r sends some of the paths of via to another farm than the given one.
-func diverts(r, via *Route, farm string) bool {
-	return r.Farm != "" && !r.hasFarm(farm) && compareNarrowness(r, via) > 0
-}
+// The destination audit finds requests that reach a protected page under another URL. Take these
+// routes:
+//
+//	{ path = "/admin", allow = "10.0.0.0/8" }       the protected route
+//	{ path = "/", farm = "web" }                    the forwarder of /admin
+//	{ path = "/en", farm = "web", to = "/" }        an entrance to the same farm
+//
+// A rule of the protected route, together with the forwarder, is a guard. It protects the
+// destination /admin on the farm web. The open request /en/admin reaches that destination through
+// the entrance, and /admin is its protected twin. The two paths differ only in their beginnings,
+// "/en" and "", which are called an alias.
+//
+// The audit has three steps:
+//
+//  1. This file pairs each guard with the entrances that need a closer look.
+//  2. destination_alias.go proposes aliases for such a pair, from sample paths.
+//  3. destination_search.go lets the solver find a rest of the path for each alias, and asks the
+//     router to confirm that the twin is guarded and the open request is not.
+//
+// So a bypass is either confirmed by the router or marked as unproven. One can be missed if no sample
+// yields its alias. The audit only reports: the rules of a request never depend on it.
 
 // destinationQuery asks whether requests on a listener reach a destination of the guard through an
 // entrance.
 type destinationQuery struct {
-	bypassQuery
-	guard         guard
-	entrance      entrance
-	protectedPort uint16
-	protectedHost string // "" if both requests have the same host
-	hasOwnFarm    bool   // the protected route sends its requests to another farm
+	guard    guard
+	entrance entrance
+	listener Listener // of the open request
+
+	protectedPort uint16 // of the protected twin
+	protectedHost string // of the protected twin; "" if both requests have the same host
+
+	otherHostOrPort bool // the twin has another host or port; see route.Bypass.Elsewhere
+	hasOwnFarm      bool // the protected route diverts its requests from the forwarder's farm
 }
 
-func newDestinationQuery(g guard, o entrance) destinationQuery {
-	return destinationQuery{bypassQuery: bypassQuery{kind: g.kind, protected: g.route, servedBy: o.Route}, guard: g, entrance: o}
+// checkDestinations looks for other URLs that lead to the destinations that a route protects.
+func (a *accessAudit) checkDestinations(protected *Route) {
+	kinds := guardKindsOf(protected)
+	if len(kinds) == 0 || a.entrances.groups == nil {
+		return
+	}
+	forwarders := a.table.Routes.servingRoutes(protected)
+	if origin := a.table.originRoute; origin != nil && (!protected.isTerminal || refusesPath(protected)) {
+		forwarders = append(forwarders, origin)
+	}
+	for _, forwarder := range forwarders {
+		if !protectsDestinations(protected, forwarder) {
+			continue
+		}
+		entrances := append(a.findEntrances(protected, forwarder, kinds), a.findEntrancesOfOtherSites(protected, forwarder)...)
+		for _, e := range entrances {
+			if len(a.found) == maxBypasses {
+				return
+			}
+			if !mayHaveOtherURL(e, forwarder) {
+				continue
+			}
+			for _, kind := range kinds {
+				if g := (guard{protected, forwarder, kind}); !g.isReplacedBy(e.Route, e.Route) {
+					a.checkEntrance(g, e)
+				}
+			}
+		}
+	}
+	a.checkOtherFarms(protected, kinds)
 }
 
-// checkEntrance compares the requests of an entrance with the protected requests of other hosts and
-// ports. Those of its own host and port give it their rules.
-func (a *accessAudit) checkEntrance(g guard, o entrance) {
-	p, q := g.route, newDestinationQuery(g, o)
-	hasSameHosts := slices.Equal(p.hosts(), o.hosts()) && slices.Equal(g.via.hosts(), o.hosts())
-	if hidesPath(p) || (hasSameHosts && len(a.table.Routes.byPort) == 0) ||
-		(len(p.Host)+len(p.Listen) == 0 && a.matchesEveryAlias(g, o.Route)) {
+// mayHaveOtherURL reports whether e can reach a destination of the forwarder by another path,
+// or as a fallback. The checks in access_audit.go cover requests with the same path.
+func mayHaveOtherURL(e entrance, forwarder *Route) bool {
+	keepsPath := (!e.rewrites() && !forwarder.rewrites()) || (e.Route == forwarder && forwarder.template == nil)
+	if keepsPath && !e.isFallback {
+		return false
+	}
+	return e.template == nil || forwarder.template == nil || !e.template.Excludes(forwarder.template)
+}
+
+// checkEntrance searches for open requests whose protected twin has another host or port.
+// With the same host and port, a request gets the rules of its destination, so it is not open.
+func (a *accessAudit) checkEntrance(g guard, e entrance) {
+	protected := g.route
+	hasSameHosts := slices.Equal(protected.hosts(), e.hosts()) && slices.Equal(g.forwarder.hosts(), e.hosts())
+	portsMatter := len(a.table.Routes.byPort) > 0
+	guardsEverywhere := len(protected.Host) == 0 && len(protected.Listen) == 0
+	if hidesPath(protected) || (hasSameHosts && !portsMatter) || (guardsEverywhere && a.matchesEveryAlias(g, e.Route)) {
 		return
 	}
 	hosts := []string{""}
 	if !hasSameHosts {
-		hosts = a.protectedHosts(g, o.Route)
+		hosts = a.protectedHosts(g, e.Route)
 	}
-	q.otherHostOrPort = true
-	for _, q.listener = range a.listenersOf(o.Route) {
-		for _, l := range a.listenersOf(p, g.via) {
-			for _, q.protectedHost = range hosts {
-				isSamePort := l.Port == q.listener.Port
-				q.protectedPort = l.Port
-				if (isSamePort && q.protectedHost != "") || (!isSamePort && len(a.table.Routes.byPort) > 0) {
-					a.runDestinationQuery(q)
+	for _, open := range a.listenersOf(e.Route) {
+		for _, twin := range a.listenersOf(protected, g.forwarder) {
+			for _, host := range hosts {
+				isSamePort := twin.Port == open.Port
+				if (isSamePort && host != "") || (!isSamePort && portsMatter) {
+					a.searchDestination(destinationQuery{
+						guard: g, entrance: e, listener: open,
+						protectedPort: twin.Port, protectedHost: host, otherHostOrPort: true,
+					})
 				}
 			}
 		}
 	}
 }
 
-// protectedHosts returns a host of the guard that o serves too and one that it does not, as far as
-// they exist.
-func (a *accessAudit) protectedHosts(g guard, o *Route) (hosts []string) {
-	all := hostsWithRulesOf(g.route, g.via)
+// protectedHosts returns a host of the guard that the entrance serves too and one that it does not,
+// as far as they exist.
+func (a *accessAudit) protectedHosts(g guard, entrance *Route) (hosts []string) {
+	all := hostsWithRulesOf(g.route, g.forwarder)
 	for _, isServed := range [...]bool{true, false} {
-		i := slices.IndexFunc(all, func(h string) bool { return o.matchesHost(h) == isServed })
-		if i >= 0 && all[i] != "" {
+		i := slices.IndexFunc(all, func(h string) bool { return entrance.matchesHost(h) == isServed })
+		if i < 0 {
+			continue
+		}
+		if all[i] != "" {
 			hosts = append(hosts, strings.Replace(all[i], "*", "www", 1))
-		} else if req := a.sampleRequest(g.route, g.via); i >= 0 && req != nil {
+		} else if req := a.sampleRequest(g.route, g.forwarder); req != nil {
 			hosts = append(hosts, req.Host)
 		}
 	}
 	return hosts
 }
 
-// matchesEveryAlias reports whether the guard's route also matches each request of o that leads to
-// one of its destinations. Such requests inherit the rule.
-func (a *accessAudit) matchesEveryAlias(g guard, o *Route) bool {
-	p := g.route
-	if hidesPath(p) || !prefixCovers(p.prefix, o.prefix) {
-		return false
-	}
-	return !testsSegments(p) || (prefixCovers(p.prefix, g.via.prefix) && a.keepsMatch(p, g.via) && a.keepsMatch(p, o))
-}
-
-// keepsMatch reports whether the rewrite of via is irrelevant to the files and condition of r.
-func (a *accessAudit) keepsMatch(r, via *Route) bool {
-	if !via.rewrites() {
-		return true
-	}
-	keeps, known := a.keptMatches[[2]*Route{r, via}]
-	if !known {
-		paths := pathsFor(via, []string{via.prefix + "/x"})
-		keeps = len(paths) > 0 && !slices.ContainsFunc(paths, func(path string) bool {
-			d, _ := via.destinationOf("example.com", path, "")
-			alias := aliasBetween(path, d.path)
-			rest := path[len(alias.From):]
-			dir := rest[:strings.LastIndexByte(rest, '/')+1]
-			return rest == "" || !a.solver.IgnoresBeginning(segmentCondition(r), alias.From+dir, alias.To+dir)
-		})
-		a.keptMatches[[2]*Route{r, via}] = keeps
-	}
-	return keeps
-}
-
-// runDestinationQuery records a bypass if it finds a request that satisfies the query.
-func (a *accessAudit) runDestinationQuery(q destinationQuery) {
-	b := route.Bypass{Route: q.protected.index, Settings: []string{q.guard.rule().Setting}, By: q.servedBy.index, Inheritable: true}
-	if a.isKnown(b) {
+// checkOtherFarms handles a protected route that has a farm of its own, such as an /admin that goes
+// to the farm "backoffice". A rewrite to /admin on the farm that would otherwise serve that path
+// counts as a bypass, because that farm probably has the same pages.
+func (a *accessAudit) checkOtherFarms(protected *Route, kinds []auditKind) {
+	if protected.Farm == "" || protected.matchesAllPaths() || protected.rewrites() {
 		return
 	}
-	b.Elsewhere = q.otherHostOrPort
-	if a.isKnown(b) {
-		return
-	}
-	for _, alias := range a.aliasesOf(q) {
-		req, d, result := a.findAliasRequest(q, alias)
-		if result == when.Impossible {
+	for _, forwarder := range append(a.table.Routes.scopes().overlapping(protected), a.table.originRoute) {
+		if forwarder == nil || forwarder == protected || forwarder.Farm == "" || forwarder.rewrites() || !routesOverlap(protected, forwarder) {
 			continue
 		}
-		b.Example = describeRequest(req, q.listener)
-		b.Unproven = result == when.Unknown
-		b.OtherFarm = q.hasOwnFarm
-		b.Destination = fmt.Sprintf("%s on farm %q", d.path, d.farm)
-		if q.entrance.isFallback {
-			b.Destination = fmt.Sprintf("%s on the fallback farm %q", d.path, d.farm)
-		}
-		a.record(b)
-		return
-	}
-}
-
-// aliasExample is a pair of beginnings, with a path that is worth trying first.
-type aliasExample struct {
-	when.Alias
-	path string
-}
-
-// aliasesOf returns the beginnings by which the paths of the entrance and of the protected requests
-// differ. It derives them from a few destinations that both routes may have.
-func (a *accessAudit) aliasesOf(q destinationQuery) (aliases []aliasExample) {
-	p := q.protected
-	via := q.guard.via
-	o := q.entrance.Route
-	host := "example.com"
-	protectedPaths := samplePaths(p, via)
-	if req := a.sampleRequest(p, via); req != nil {
-		host, protectedPaths = req.Host, append(protectedPaths, req.Path)
-	}
-	targets := sampleDestinations(via, host, protectedPaths)
-	scope, _ := targetScope(p, via)
-	if req := a.sampleRequest(o, o); req != nil {
-		for _, d := range sampleDestinations(o, req.Host, append(samplePaths(o, o), req.Path)) {
-			// The second has the ending that the entrance gives to all paths.
-			targets = append(targets, d, destination{path: scope + d.path[strings.LastIndexByte(d.path, '/'):]})
-		}
-	}
-	for _, d := range targets {
-		opens, _ := o.pathsTo(host, d)
-		protected, _ := via.pathsTo(host, d)
-		for _, open := range opens {
-			for _, path := range protected {
-				alias := aliasExample{aliasBetween(open, path), open}
-				alias.Host = q.protectedHost
-				isSame := func(other aliasExample) bool { return other.Alias == alias.Alias }
-				isOwnURL := open == path && !q.otherHostOrPort
-				if len(aliases) < maxAliases && !isOwnURL && !slices.ContainsFunc(aliases, isSame) {
-					aliases = append(aliases, alias)
+		for _, e := range a.findEntrances(protected, forwarder, kinds) {
+			inheritsRules := !e.rewrites() || a.matchesEveryAlias(guard{route: protected, forwarder: forwarder}, e.Route)
+			if inheritsRules || !diverts(protected, forwarder, e.farm) {
+				continue
+			}
+			for _, kind := range kinds {
+				g := guard{protected, forwarder, kind}
+				if g.rule().Has(filter.CountsRequests) || g.isReplacedBy(e.Route, e.Route) {
+					continue
+				}
+				for _, l := range a.listenersOf(protected, forwarder, e.Route) {
+					a.searchDestination(destinationQuery{guard: g, entrance: e, listener: l, protectedPort: l.Port, hasOwnFarm: true})
 				}
 			}
 		}
 	}
-	return aliases
 }
 
-// aliasBetween returns the beginnings that remain of two paths without their common ending.
-func aliasBetween(from, to string) when.Alias {
-	for from != "" && to != "" && from[len(from)-1] == to[len(to)-1] {
-		from, to = from[:len(from)-1], to[:len(to)-1]
-	}
-	return when.Alias{From: from, To: to}
+// diverts reports whether r sends some paths of the forwarder to another farm than the given
+// one.
+func diverts(r, forwarder *Route, farm string) bool {
+	return r.Farm != "" && !r.hasFarm(farm) && compareNarrowness(r, forwarder) > 0
 }
 
-// pathsFor returns the paths that match the pattern of r's template, followed by its samples.
-func pathsFor(r *Route, paths []string) []string {
-	if r.template == nil {
-		return paths
-	}
-	paths = append(slices.DeleteFunc(paths, func(p string) bool { return !r.inverse().Matches(p) }), r.inverse().samples...)
-	return slices.Compact(paths)
-}
-
-// sampleDestinations returns the destinations of pathsFor(r, paths).
-func sampleDestinations(r *Route, host string, paths []string) (all []destination) {
-	for _, path := range pathsFor(r, paths) {
-		if d, ok := r.destinationOf(host, cmp.Or(path, "/"), ""); ok {
-			all = append(all, d)
-		}
-	}
-	return all
-}
-
-// sampleRequest returns a request that matches two routes, or nil.
-func (a *accessAudit) sampleRequest(r, via *Route) *when.Request {
-	req, known := a.samples[[2]*Route{r, via}]
-	if !known {
-		goals, hints := a.initialGoals(bypassQuery{kind: otherRules, protected: r, servedBy: via, otherHostOrPort: true, condition: when.All()})
-		hints["host"] = append(sampleHosts(r, via), "example.com")
-		req, _ = a.solver.Solve(when.All(append(goals, a.matchCondition(r), a.matchCondition(via))...), hints)
-		if req != nil && !strings.HasPrefix(req.Path, "/") {
-			req = nil
-		}
-		a.samples[[2]*Route{r, via}] = req
-	}
-	return req
-}
-
-// sampleHosts returns a host name for the first names or wildcards of each route.
-func sampleHosts(routes ...*Route) (hosts []string) {
-	for _, r := range routes {
-		for _, h := range r.hosts()[:min(len(r.Host), maxScannedHosts)] {
-			hosts = append(hosts, strings.Replace(h, "*", "www", 1))
-		}
-	}
-	return hosts
-}
-
-// findAliasRequest searches for a request of the entrance whose alias the guard protects. If the
-// router disagrees about either request, the search continues without the route that interferes.
-func (a *accessAudit) findAliasRequest(q destinationQuery, alias aliasExample) (req *when.Request, d destination, _ when.Result) {
-	p := q.protected
-	via := q.guard.via
-	o := q.entrance.Route
-	goals, hints := a.initialGoals(bypassQuery{otherRules, o, o, q.listener, "", a.matchCondition(o), true})
-	var hosts []*when.Condition
-	for _, host := range hostsWithRulesOf(p, via) {
-		hosts = append(hosts, hostCondition(host))
-	}
-	if q.hasOwnFarm {
-		hosts = []*when.Condition{hostsCondition(via)}
-		goals = append(goals, alias.Condition(a.matchCondition(p)))
-	}
-	goals = append(goals, clientOutside(q.kind, p), beginsWith(alias.From),
-		alias.Condition(when.All(validPath, a.notStatusPage, when.Any(hosts...), a.pathCondition(p), a.pathCondition(via))))
-	if !hidesPath(p) && p.listensOn(q.listener.Port) {
-		goals = append(goals, when.Not(a.matchCondition(p))) // see matchesEveryAlias
-	}
-	hints["host"] = append(sampleHosts(o, p, via), "example.com")
-	if q.otherHostOrPort {
-		hints["host"] = append(sampleHosts(o), a.otherHosts...)
-	}
-	hints["path"] = []string{alias.path, alias.path + "/x"}
-	if sample := a.sampleRequest(p, via); sample != nil && strings.HasPrefix(sample.Path, alias.To) {
-		hints["path"] = slices.Insert(hints["path"], 0, alias.From+sample.Path[len(alias.To):])
-	}
-	for range maxSolverAttempts {
-		var result when.Result
-		req, result = a.solver.Solve(when.All(goals...), hints)
-		if result == when.Impossible {
-			break
-		}
-		protected := alias.Request(req)
-		want, ok := via.destinationOf(protected.Host, cmp.Or(protected.Path, "/"), "")
-		want.farm = q.entrance.farm
-		if result == when.Unknown {
-			return req, want, result
-		}
-		d, isValid := o.destinationOf(req.Host, req.Path, want.query)
-		d.farm = want.farm
-		if !ok || !isValid || d.path != want.path {
-			break // a template maps this rest differently
-		}
-		if _, hasArguments := via.pathsTo(protected.Host, d); !hasArguments {
-			break
-		}
-		var goal *when.Condition
-		if obstacle, isGuarded := a.findProtectionObstacle(q, protected, o, d); !isGuarded && obstacle == nil {
-			break
-		} else if !isGuarded {
-			goal = when.Not(alias.Condition(a.matchCondition(obstacle)))
-		} else {
-			goal = a.avoidEntranceObstacle(q, req)
-			if goal == nil {
-				if d.query != "" && d.query == want.query && o.template == nil {
-					req.Query = d.query
-				}
-				return req, d, when.Found
-			}
-		}
-		goals = append(goals, goal)
-	}
-	return nil, d, when.Impossible
-}
-
-// findProtectionObstacle reports whether the query's guard protects the destination of a request.
-// If not, it returns the route that is the cause, or nil.
-func (a *accessAudit) findProtectionObstacle(q destinationQuery, req *when.Request, o *Route, d destination) (_ *Route, isGuarded bool) {
-	search := routeSearch{port: q.protectedPort, host: req.Host, req: withQueryOf(req, o, d)}
-	if q.hasOwnFarm {
-		search.skip = func(r *Route) bool { return diverts(r, q.guard.via, d.farm) }
-		routing, _ := a.table.Routes.find(nil, search, req.Path, 0).Split()
-		if r := routing.Terminal(); r != nil && r.Farm != "" && r != q.guard.via {
-			return r, false
-		}
-		search.farm = d.farm
-	}
-	found, access := a.table.findProtected(nil, search, req.Path, 0)
-	if found.via == q.guard.via && (q.hasOwnFarm || slices.Contains(found.appendGuards(nil, access), q.guard)) {
-		return nil, true
-	}
-	if found.via != q.guard.via && found.via != a.table.originRoute {
-		return found.via, false
-	}
-	if refusesPath(q.protected) && found.refusal != nil && found.refusal != q.protected {
-		return found.refusal, false
-	}
-	return access.first(func(r *Route) bool {
-		return r != q.protected && (declaresOpen(r) || q.kind.isSet(r))
-	}), false
-}
-
-// avoidEntranceObstacle returns nil if the entrance serves a request without the guard's rule, and
-// otherwise a condition that excludes the cause.
-func (a *accessAudit) avoidEntranceObstacle(q destinationQuery, req *when.Request) *when.Condition {
-	o, ls := q.entrance.Route, a.route(req, q.listener)
-	routing, access := ls.Split()
-	obstacle := routing.first(func(r *Route) bool { return r != o && (r.isTerminal || declaresOpen(r)) })
-	if obstacle == nil && !slices.Contains(routing, o) && o != a.table.originRoute {
-		return when.Any() // a route with path parameters, which matchCondition only approximates
-	}
-	if obstacle == nil {
-		obstacle = access.first(func(r *Route) bool { return q.guard.isReplacedBy(r, o) || deniesAccess(r) })
-	}
-	if obstacle != nil {
-		return when.Not(a.matchCondition(obstacle))
-	}
-	if goal := a.avoidPlainHTTP(req, q.listener, ls); goal != nil {
-		return goal
-	}
-	if a.isStoppedAtDestination(req, q.listener, ls, q.guard.rule(), q.entrance.farm) {
-		return when.Any()
-	}
-	return nil
-}
-
-// isStoppedAtDestination reports whether the rules of a request's destination include rule or
-// refuse all clients. farm is the farm of the request's route, or a fallback.
-func (a *accessAudit) isStoppedAtDestination(req *when.Request, l Listener, ls Matches, rule *filter.Rule, farm string) bool {
-	routing, access := ls.Split()
-	own := cmp.Or(routing.Terminal(), a.table.originRoute)
-	if own == nil || own.Farm == "" {
+// matchesEveryAlias reports whether the protected route itself matches each request that reaches
+// one of its destinations through the entrance. Such requests inherit the rule.
+func (a *accessAudit) matchesEveryAlias(g guard, entrance *Route) bool {
+	protected := g.route
+	if hidesPath(protected) || !prefixCovers(protected.prefix, entrance.prefix) {
 		return false
 	}
-	d, ok := own.destinationOf(req.Host, req.Path, "")
-	search, target := routeSearch{port: l.Port, host: req.Host, req: withQueryOf(req, own, d)}, urlpath.Parse(d.path)
-	request := Arrival{a.table, search, routing, access, target, d.query, true}
-	rules, err := request.AppendRules(nil)
-	stops := func(r *filter.Rule) bool { return r == rule || r.Has(filter.FixedResponse) || needsTLS(r, req, l) }
-	return !ok || err != nil || slices.ContainsFunc(rules, stops) ||
-		(farm != "" && !own.hasFarm(farm) && !request.MayFallBack(rules, farm, false))
-}
-
-// withQueryOf returns a copy of req that has the query of d, if r has set one.
-func withQueryOf(req *when.Request, r *Route, d destination) *when.Request {
-	rewritten := *req
-	if r.template != nil && d.query != "" {
-		fields := replacedQuery{RequestValues: req.Fields}
-		fields.query.RawQuery = d.query
-		rewritten.Query, rewritten.Fields = d.query, &fields
+	if !testsSegments(protected) {
+		return true
 	}
-	return &rewritten
+	return prefixCovers(protected.prefix, g.forwarder.prefix) && a.keepsMatch(protected, g.forwarder) && a.keepsMatch(protected, entrance)
 }
 
-// replacedQuery has the headers and cookies of one request and the query of another.
-type replacedQuery struct {
-	when.RequestValues
-	query ConditionRequest
-}
-
-func (q *replacedQuery) AppendQuery(dst []string, name string) []string {
-	return q.query.AppendQuery(dst, name)
+// keepsMatch reports whether the files and the condition of the protected route give the same result
+// before and after the rewrite of another route.
+func (a *accessAudit) keepsMatch(protected, rewriting *Route) bool {
+	if !rewriting.rewrites() {
+		return true
+	}
+	changesMatch := func(path string) bool {
+		d, _ := rewriting.destinationOf("example.com", path, "")
+		alias := aliasBetween(path, d.path)
+		rest := path[len(alias.From):]
+		dir := rest[:strings.LastIndexByte(rest, '/')+1]
+		return rest == "" || !a.solver.IgnoresBeginning(segmentCondition(protected), alias.From+dir, alias.To+dir)
+	}
+	pair := [2]*Route{protected, rewriting}
+	keeps, known := a.keptMatches[pair]
+	if !known {
+		paths := pathsFor(rewriting, []string{rewriting.prefix + "/x"})
+		keeps = len(paths) > 0 && !slices.ContainsFunc(paths, changesMatch)
+		a.keptMatches[pair] = keeps
+	}
+	return keeps
 }

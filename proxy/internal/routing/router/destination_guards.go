@@ -69,15 +69,15 @@ func testsSegments(r *Route) bool {
 }
 
 // protectsDestinations reports whether the rules of r protect the destinations of the requests that
-// via serves. If via sends all paths to one page, a rule for only some of them does not.
-func protectsDestinations(r, via *Route) bool {
-	return r == via || via.template == nil || via.template.UsesPath() || (len(r.prefix) <= len(via.prefix) && !testsSegments(r))
+// forwarder serves. If forwarder sends all paths to one page, a rule for only some of them does not.
+func protectsDestinations(r, forwarder *Route) bool {
+	return r == forwarder || forwarder.template == nil || forwarder.template.UsesPath() || (len(r.prefix) <= len(forwarder.prefix) && !testsSegments(r))
 }
 
-// guard is a rule that protects the destinations of the requests that via serves.
+// guard is a rule that protects the destinations of the requests that forwarder serves.
 type guard struct {
-	route, via *Route
-	kind       auditKind
+	route, forwarder *Route
+	kind             auditKind
 }
 
 func (g guard) rule() *filter.Rule { return g.route.rules[g.kind] }
@@ -104,14 +104,14 @@ func (g guard) isOverriddenBy(r, servedBy *Route) bool {
 		return false
 	}
 	inner, _ := targetScope(r, servedBy)
-	outer, exact := targetScope(p, g.via)
+	outer, exact := targetScope(p, g.forwarder)
 	condition := g.condition()
 	return exact && prefixCovers(outer, inner) && (condition == "" || condition == r.ownCondition) && withinFiles(r, p)
 }
 
 // condition returns the condition of the guard, without the patterns for which its scope stands.
 func (g guard) condition() string {
-	if g.route == g.via && g.via.template != nil {
+	if g.route == g.forwarder && g.forwarder.template != nil {
 		return g.route.ownCondition
 	}
 	return g.route.When
@@ -120,7 +120,7 @@ func (g guard) condition() string {
 // protectedRequest is the result of routing a request in order to learn the rules that protect its
 // destination. Routes that respond themselves must not hide the rules behind them.
 type protectedRequest struct {
-	via        *Route // serves the request; nil if nothing does
+	forwarder  *Route // serves the request; nil if nothing does
 	refusal    *Route // may be nil
 	numRouting int    // see AppendRules
 }
@@ -136,15 +136,15 @@ func (t *Table) findProtected(
 		func(r *Route) bool { return r.isTerminal && r.Farm == "" },
 	} {
 		routing, access = t.Routes.find(buf, search, path, w).Split()
-		p.via, p.numRouting = routing.Terminal(), len(routing)
-		if p.via == nil {
-			p.via = t.originRoute
+		p.forwarder, p.numRouting = routing.Terminal(), len(routing)
+		if p.forwarder == nil {
+			p.forwarder = t.originRoute
 		}
-		if p.via == nil || p.via.Farm != "" {
+		if p.forwarder == nil || p.forwarder.Farm != "" {
 			break
 		}
-		if refusesPath(p.via) {
-			p.refusal = p.via
+		if refusesPath(p.forwarder) {
+			p.refusal = p.forwarder
 		}
 	}
 	return p, access
@@ -152,14 +152,14 @@ func (t *Table) findProtected(
 
 // appendGuards appends the rules that the request has to pass.
 func (p protectedRequest) appendGuards(guards []guard, access Matches) []guard {
-	if p.refusal != nil && protectsDestinations(p.refusal, p.via) {
-		guards = append(guards, guard{p.refusal, p.via, guardKindsOf(p.refusal)[0]})
+	if p.refusal != nil && protectsDestinations(p.refusal, p.forwarder) {
+		guards = append(guards, guard{p.refusal, p.forwarder, guardKindsOf(p.refusal)[0]})
 	}
 	var buf [8]*filter.Rule
 	for _, rule := range AppendRules(buf[:0], nil, access, p.numRouting) {
 		for _, r := range access {
-			if k := slices.Index(r.rules, rule); k >= 0 && protectsDestinations(r, p.via) {
-				guards = append(guards, guard{r, p.via, auditKind(k)})
+			if k := slices.Index(r.rules, rule); k >= 0 && protectsDestinations(r, p.forwarder) {
+				guards = append(guards, guard{r, p.forwarder, auditKind(k)})
 			}
 		}
 	}
@@ -225,20 +225,20 @@ func (a Arrival) appendTargetRules(rules []*filter.Rule) ([]*filter.Rule, error)
 	var err error
 	known := map[*Route][]*filter.Rule{}
 	plain := urlpath.Normalize(urlpath.WithoutParameters(urlpath.NormalizeWithSeparators(a.target.Raw)))
-	// addRulesOf adds and returns the rules of the URL that via leads to the target.
-	addRulesOf := func(via *Route) []*filter.Rule {
-		found, isKnown := known[via]
+	// addRulesOf adds and returns the rules of the URL that forwarder maps to the target.
+	addRulesOf := func(forwarder *Route) []*filter.Rule {
+		found, isKnown := known[forwarder]
 		switch {
 		case isKnown || err != nil:
 			return found
-		case via == nil:
+		case forwarder == nil:
 			found, err = a.rulesOfURL(a.target, nil)
-		case via.template == nil:
-			found, err = a.rulesOfURL(urlpath.Parse(cmp.Or(via.prefix+plain[len(via.targetDir):], "/")), via)
+		case forwarder.template == nil:
+			found, err = a.rulesOfURL(urlpath.Parse(cmp.Or(forwarder.prefix+plain[len(forwarder.targetDir):], "/")), forwarder)
 		default:
-			found = AppendRules(nil, nil, rs.withInheritedRules(via, a.search), 0)
+			found = AppendRules(nil, nil, rs.withInheritedRules(forwarder, a.search), 0)
 		}
-		known[via] = found
+		known[forwarder] = found
 		for _, rule := range found {
 			if !slices.Contains(rules, rule) {
 				rules = append(rules, rule)
@@ -248,21 +248,21 @@ func (a Arrival) appendTargetRules(rules []*filter.Rule) ([]*filter.Rule, error)
 	}
 	addRulesOf(nil)
 	visit := func(c *guardClass) {
-		if via := c.sample.via; via.to != "" && prefixCovers(via.targetDir, plain) && (c.isMixed || c.sample.rule().Access) {
-			c.search(passed, func(via *Route, rule *filter.Rule) bool {
-				found := addRulesOf(via)
+		if forwarder := c.sample.forwarder; forwarder.to != "" && prefixCovers(forwarder.targetDir, plain) && (c.isMixed || c.sample.rule().Access) {
+			c.search(passed, func(forwarder *Route, rule *filter.Rule) bool {
+				found := addRulesOf(forwarder)
 				return rule != nil && !a.wantsAll && hasSameRule(found, rule)
 			})
 		}
 	}
 	for _, farm := range own.farms {
 		rs.destinations().visit(a.search, destination{farm, plain, ""}, func(c *guardClass) {
-			if c.sample.via.template == nil && c.mayProtect(a.search, plain) {
+			if c.sample.forwarder.template == nil && c.mayProtect(a.search, plain) {
 				visit(c)
 			}
 		})
 		rs.destinations().visitDirectories(a.search, farm, plain, func(c *guardClass) {
-			if len(c.sample.via.to) > len(own.to) { // the captures chose its directory
+			if len(c.sample.forwarder.to) > len(own.to) { // the captures chose its directory
 				visit(c)
 			}
 		})
@@ -272,16 +272,16 @@ func (a Arrival) appendTargetRules(rules []*filter.Rule) ([]*filter.Rule, error)
 
 // rulesOfURL returns the access rules that a client would meet if it requested path on the
 // arrival's host and port. path is another URL for the arrival's target: either the target itself,
-// and via is nil, or a path that the route via rewrites to the target.
+// and forwarder is nil, or a path that the route forwarder rewrites to the target.
 //
 // There are no rules if path goes to none of the arrival's farms, because it then names a different
 // resource. It is an error if the rules depend on how a member interprets path.
-func (a Arrival) rulesOfURL(path urlpath.Path, via *Route) ([]*filter.Rule, error) {
+func (a Arrival) rulesOfURL(path urlpath.Path, forwarder *Route) ([]*filter.Rule, error) {
 	// A route that responds itself or leads elsewhere must not hide the rules behind it.
 	s := a.search
 	s.skip = func(r *Route) bool {
 		leadsElsewhere := r.template != nil || (r.To != "" && r.to != r.prefix)
-		return r != via && (leadsElsewhere || (r.isTerminal && r.Farm == "" && !deniesAccess(r)))
+		return r != forwarder && (leadsElsewhere || (r.isTerminal && r.Farm == "" && !deniesAccess(r)))
 	}
 	rulesOf := func(path string, w urlpath.Quirks) []*filter.Rule {
 		routing, access := a.table.Routes.find(nil, s, path, w).Split()
@@ -375,7 +375,7 @@ func (a Arrival) appendGuardsOf(guards []guard, passed []*filter.Rule, d destina
 		if own.rewrites() {
 			search.farm = d.farm
 		}
-		if p, access := t.findProtected(buf[:], search, d.path, w); p.via != nil && p.via.hasFarm(d.farm) && !p.via.rewrites() {
+		if p, access := t.findProtected(buf[:], search, d.path, w); p.forwarder != nil && p.forwarder.hasFarm(d.farm) && !p.forwarder.rewrites() {
 			guards = p.appendGuards(guards, access)
 		}
 	}
@@ -386,21 +386,21 @@ func (a Arrival) appendGuardsOf(guards []guard, passed []*filter.Rule, d destina
 		if (!c.isMixed && slices.ContainsFunc(a.access, overrides)) || !c.mayProtect(a.search, d.path) {
 			return
 		}
-		c.search(passed, func(via *Route, rule *filter.Rule) bool {
-			if via == own && via.template == nil && a.access != nil {
+		c.search(passed, func(forwarder *Route, rule *filter.Rule) bool {
+			if forwarder == own && forwarder.template == nil && a.access != nil {
 				return false
 			}
-			bounds, isKnown := known[via]
+			bounds, isKnown := known[forwarder]
 			if !isKnown {
 				bounds[0] = len(guards)
-				paths, hasArguments := via.pathsTo(a.search.host, d)
+				paths, hasArguments := forwarder.pathsTo(a.search.host, d)
 				for i := 0; hasArguments && i < len(paths); i++ {
-					if p, access := t.findProtected(buf[:], a.search, paths[i], w); p.via == via {
+					if p, access := t.findProtected(buf[:], a.search, paths[i], w); p.forwarder == forwarder {
 						guards = p.appendGuards(guards, access)
 					}
 				}
 				bounds[1] = len(guards)
-				known[via] = bounds
+				known[forwarder] = bounds
 			}
 			applies := func(g guard) bool { return isSameRule(g.rule(), rule) && !a.replaces(g) }
 			return rule != nil && !a.wantsAll && slices.ContainsFunc(guards[bounds[0]:bounds[1]], applies)

@@ -49,7 +49,7 @@ type guardClass struct {
 	sample guard
 	groups []*guardGroup
 	// isMixed marks all guards of a route that shares its literal with no other. They form one group
-	// without a rule, which saves memory, and only sample.via is meaningful.
+	// without a rule, which saves memory, and only sample.forwarder is meaningful.
 	isMixed bool
 	// needsFile reports that the guards apply only if the destination matches their file patterns.
 	needsFile bool
@@ -65,8 +65,8 @@ func (rs *Routes) indexDestinations() *destinationIndex {
 	ix := &destinationIndex{classes: map[literalKey][]*guardClass{}, guardsByRoute: map[*Route][]*Route{}}
 	guards := map[literalKey][]guard{}
 	add := func(l literal, g guard) {
-		for _, host := range commonHosts(g.route, g.via) {
-			for _, farm := range g.via.farms {
+		for _, host := range commonHosts(g.route, g.forwarder) {
+			for _, farm := range g.forwarder.farms {
 				key := literalKey{l, farm, strings.TrimPrefix(host, "*")}
 				guards[key] = append(guards[key], g)
 			}
@@ -78,27 +78,27 @@ func (rs *Routes) indexDestinations() *destinationIndex {
 		if kinds == nil || !rs.hasRewrites {
 			continue
 		}
-		for _, via := range append(rs.scopes().overlapping(g), g) {
-			if via.Farm == "" || !via.rewrites() || !routesOverlap(g, via) {
+		for _, forwarder := range append(rs.scopes().overlapping(g), g) {
+			if forwarder.Farm == "" || !forwarder.rewrites() || !routesOverlap(g, forwarder) {
 				continue
 			}
-			isServing := hostsWithRulesOf(g, via) != nil
-			precedes := func(host string) bool { return routePrecedes(g, via, host) }
-			if !isServing && !slices.ContainsFunc(commonHosts(g, via), precedes) {
+			isServing := hostsWithRulesOf(g, forwarder) != nil
+			precedes := func(host string) bool { return routePrecedes(g, forwarder, host) }
+			if !isServing && !slices.ContainsFunc(commonHosts(g, forwarder), precedes) {
 				continue
 			}
-			if via.template != nil && isServing {
-				ix.guardsByRoute[via] = append(ix.guardsByRoute[via], g)
+			if forwarder.template != nil && isServing {
+				ix.guardsByRoute[forwarder] = append(ix.guardsByRoute[forwarder], g)
 			}
 			for _, k := range kinds {
-				guard := guard{g, via, k}
-				if replacesPrefix(via) {
+				guard := guard{g, forwarder, k}
+				if replacesPrefix(forwarder) {
 					add(literal{pathHead, guard.targetHead()}, guard)
 				} else {
-					add(rarest[via], guard)
+					add(rarest[forwarder], guard)
 				}
-				if via.template != nil && (g == via || (g.when == nil && len(g.Files) == 0 && len(g.prefix) <= len(via.prefix))) {
-					add(literal{templateDirectory, via.targetDir}, guard) // see withInheritedRules
+				if forwarder.template != nil && (g == forwarder || (g.when == nil && len(g.Files) == 0 && len(g.prefix) <= len(forwarder.prefix))) {
+					add(literal{templateDirectory, forwarder.targetDir}, guard) // see withInheritedRules
 				}
 			}
 		}
@@ -119,13 +119,13 @@ func replacesPrefix(r *Route) bool {
 		(ok && slices.Contains([]string{"(.*)", "(.+)"}, strings.TrimSuffix(rest, "$")) && r.To == r.to+"/{path.1}")
 }
 
-// targetHead returns the beginning of the protected destinations if g.via replaces a prefix.
+// targetHead returns the beginning of the protected destinations if g.forwarder replaces a prefix.
 func (g guard) targetHead() string {
-	p, via := g.route, g.via
-	if len(p.prefix) <= len(via.prefix) || strings.ContainsAny(p.prefix+via.prefix, "%;") { // see Route.matches
-		return via.targetDir
+	p, forwarder := g.route, g.forwarder
+	if len(p.prefix) <= len(forwarder.prefix) || strings.ContainsAny(p.prefix+forwarder.prefix, "%;") { // see Route.matches
+		return forwarder.targetDir
 	}
-	return via.targetDir + p.prefix[len(via.prefix):]
+	return forwarder.targetDir + p.prefix[len(forwarder.prefix):]
 }
 
 // rarestLiterals returns, for each route that rewrites with a template, the literal of its target
@@ -158,8 +158,8 @@ func rarestLiterals(routes []*Route) map[*Route]literal {
 
 // classifyGuards sorts the guards of one literal into classes and groups.
 func classifyGuards(guards []guard) (classes []*guardClass) {
-	if first := guards[0]; !slices.ContainsFunc(guards, func(g guard) bool { return g.via != first.via }) {
-		return []*guardClass{{sample: first, isMixed: true, groups: []*guardGroup{{vias: []*Route{first.via}}}}}
+	if first := guards[0]; !slices.ContainsFunc(guards, func(g guard) bool { return g.forwarder != first.forwarder }) {
+		return []*guardClass{{sample: first, isMixed: true, groups: []*guardGroup{{vias: []*Route{first.forwarder}}}}}
 	}
 	type groupKey struct {
 		class    *guardClass
@@ -168,13 +168,13 @@ func classifyGuards(guards []guard) (classes []*guardClass) {
 	}
 	byTraits, groups := map[string]*guardClass{}, map[groupKey]*guardGroup{}
 	for _, g := range guards {
-		p, via := g.route, g.via
-		scope, exact := targetScope(p, via)
-		needsFile := len(p.files) > 0 && replacesPrefix(via) && !p.matchesPathParams &&
-			!strings.Contains(via.prefix, "%") && !p.matchesFile(urlpath.WithoutParameters(via.prefix))
+		p, forwarder := g.route, g.forwarder
+		scope, exact := targetScope(p, forwarder)
+		needsFile := len(p.files) > 0 && replacesPrefix(forwarder) && !p.matchesPathParams &&
+			!strings.Contains(forwarder.prefix, "%") && !p.matchesFile(urlpath.WithoutParameters(forwarder.prefix))
 		// The traits are everything that is read from the sample.
 		traits := fmt.Sprintf("%d %t %t %t %t %t %q %q %q %q %v", g.kind, hidesPath(p), refusesPath(p), exact,
-			needsFile, via.template == nil, scope, g.condition(), p.files, via.to, via.Listen)
+			needsFile, forwarder.template == nil, scope, g.condition(), p.files, forwarder.to, forwarder.Listen)
 		if byTraits[traits] == nil {
 			byTraits[traits] = &guardClass{sample: g, needsFile: needsFile}
 			classes = append(classes, byTraits[traits])
@@ -187,7 +187,7 @@ func classifyGuards(guards []guard) (classes []*guardClass) {
 			groups[key] = &guardGroup{rule: g.rule()}
 			key.class.groups = append(key.class.groups, groups[key])
 		}
-		groups[key].vias = append(groups[key].vias, via)
+		groups[key].vias = append(groups[key].vias, forwarder)
 	}
 	return classes
 }
@@ -229,7 +229,7 @@ func (ix *destinationIndex) visitDirectories(s routeSearch, farm, path string, f
 func (ix *destinationIndex) visitLiteral(s routeSearch, farm string, l literal, f func(*guardClass)) {
 	for host := range coveringHosts(s.host) {
 		for _, c := range ix.classes[literalKey{l, farm, host}] {
-			if c.sample.via.listensOn(s.port) {
+			if c.sample.forwarder.listensOn(s.port) {
 				f(c)
 			}
 		}
@@ -248,13 +248,13 @@ func (c *guardClass) mayProtect(s routeSearch, path string) bool {
 
 // search looks for each rule that passed lacks, with one route after another, until has reports
 // that the route's URL for the destination has the rule. rule is nil if the class is mixed.
-func (c *guardClass) search(passed []*filter.Rule, has func(via *Route, rule *filter.Rule) bool) {
+func (c *guardClass) search(passed []*filter.Rule, has func(forwarder *Route, rule *filter.Rule) bool) {
 	for _, group := range c.groups {
 		if !c.isMixed && hasSameRule(passed, group.rule) {
 			continue
 		}
-		for _, via := range group.vias {
-			if has(via, group.rule) {
+		for _, forwarder := range group.vias {
+			if has(forwarder, group.rule) {
 				break
 			}
 		}

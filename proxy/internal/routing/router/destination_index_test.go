@@ -89,9 +89,9 @@ func measureRewrites(t *testing.T, n int, target, guard string) (w rewriteWork) 
 		w.lookups += values.reads
 	}
 	for _, p := range s.Routes.all {
-		for _, via := range s.Routes.servingRoutes(p) {
+		for _, forwarder := range s.Routes.servingRoutes(p) {
 			if kinds := guardKindsOf(p); kinds != nil {
-				w.entrances += len(audit.findEntrances(p, via, kinds))
+				w.entrances += len(audit.findEntrances(p, forwarder, kinds))
 			}
 		}
 	}

@@ -34,8 +34,8 @@
 // An entrance is a route by which requests reach a farm, directly or as a fallback. A and C are the
 // entrances of web.
 //
-// A guard is an access rule together with the terminal route, called via, that maps the rule's URLs
-// to destinations. The allow rule of B, via A, guards everything under /admin on web.
+// A guard is an access rule together with the terminal route, its forwarder, that maps the rule's URLs
+// to destinations. The allow rule of B, with the forwarder A, guards everything under /admin on web.
 //
 // An arrival is one request at its destination, after its own rules have admitted and rewritten it.
 // The arrival of /en/admin/users works backward from its destination to the other URLs that lead

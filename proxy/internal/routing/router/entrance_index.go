@@ -135,23 +135,23 @@ func (g *entranceGroup) add(o entrance) {
 }
 
 // destinationScope returns a route whose hosts and path stand for the destinations, on a farm, of
-// the requests that r matches and via serves.
-func destinationScope(r, via *Route, farm string) *Route {
-	scope, _ := targetScope(r, via)
-	return &Route{prefix: fmt.Sprintf("/%x%s", farm, scope), hostNames: commonHosts(r, via)}
+// the requests that r matches and forwarder serves.
+func destinationScope(r, forwarder *Route, farm string) *Route {
+	scope, _ := targetScope(r, forwarder)
+	return &Route{prefix: fmt.Sprintf("/%x%s", farm, scope), hostNames: commonHosts(r, forwarder)}
 }
 
 // findEntrances returns, in order, the entrances that may bypass the rules by which p protects the
-// destinations of via.
-func (a *accessAudit) findEntrances(p, via *Route, kinds []auditKind) (found []entrance) {
-	text := literalsOf(via)
+// destinations of forwarder.
+func (a *accessAudit) findEntrances(p, forwarder *Route, kinds []auditKind) (found []entrance) {
+	text := literalsOf(forwarder)
 	var scopes []*Route
-	for _, farm := range via.farms {
-		scopes = append(scopes, a.entrances.scopes.overlapping(destinationScope(p, via, farm))...)
+	for _, farm := range forwarder.farms {
+		scopes = append(scopes, a.entrances.scopes.overlapping(destinationScope(p, forwarder, farm))...)
 	}
 	for _, scope := range scopes {
 		group := a.entrances.groups[scope.index]
-		if slices.ContainsFunc(kinds, func(k auditKind) bool { return a.mayBypass(group, guard{p, via, k}) }) {
+		if slices.ContainsFunc(kinds, func(k auditKind) bool { return a.mayBypass(group, guard{p, forwarder, k}) }) {
 			found = group.appendCompatible(found, text)
 		}
 	}
@@ -165,22 +165,22 @@ func (r *Route) entersDirectory() bool { return r.prefix == "" && r.rewrites() &
 // findEntrancesOfOtherSites is like findEntrances, for hosts that p does not have. Members usually
 // tell such sites apart by the Host header. But if a site is rewritten into a directory, they
 // probably have one tree of files for all sites.
-func (a *accessAudit) findEntrancesOfOtherSites(p, via *Route) (found []entrance) {
+func (a *accessAudit) findEntrancesOfOtherSites(p, forwarder *Route) (found []entrance) {
 	index := a.entrances.scopes
-	dir, _ := targetScope(p, via)
-	if !via.entersDirectory() {
+	dir, _ := targetScope(p, forwarder)
+	if !forwarder.entersDirectory() {
 		index = a.entrances.directories
 	}
 	if dir == "" || (!admitsKnownClients(p) && !deniesAccess(p) && p.Deny == nil) {
 		return nil
 	}
-	for _, farm := range via.farms {
-		own := destinationScope(p, via, farm)
+	for _, farm := range forwarder.farms {
+		own := destinationScope(p, forwarder, farm)
 		for _, scope := range index.overlapping(&Route{prefix: own.prefix, hostNames: []string{""}}) {
 			for _, o := range a.entrances.groups[scope.index].members {
 				// Public sites in one directory are tenants of an application that reads the Host header.
-				areTenants := !p.matchesAllPaths() && o.entersDirectory() && via.entersDirectory() && o.targetDir == via.targetDir
-				if !areTenants && (via.entersDirectory() || o.entersDirectory()) && !overlapOnAnyPort(own, scope) {
+				areTenants := !p.matchesAllPaths() && o.entersDirectory() && forwarder.entersDirectory() && o.targetDir == forwarder.targetDir
+				if !areTenants && (forwarder.entersDirectory() || o.entersDirectory()) && !overlapOnAnyPort(own, scope) {
 					found = append(found, o)
 				}
 			}
@@ -194,10 +194,10 @@ func (a *accessAudit) mayBypass(group *entranceGroup, g guard) bool {
 	o := group.members[0].Route
 	p := g.route
 	k := g.kind
-	hasSameHosts := slices.Equal(p.hosts(), o.hosts()) && slices.Equal(g.via.hosts(), o.hosts())
+	hasSameHosts := slices.Equal(p.hosts(), o.hosts()) && slices.Equal(g.forwarder.hosts(), o.hosts())
 	isOneSite := hasSameHosts && len(a.table.Routes.byPort) == 0
 	switch {
-	case (hidesPath(p) || isOneSite) && (p.Farm == "" || hostsWithRulesOf(p, g.via) != nil):
+	case (hidesPath(p) || isOneSite) && (p.Farm == "" || hostsWithRulesOf(p, g.forwarder) != nil):
 		return false
 	case !refusesPath(p) && k.isSet(o) && group.differing&(1<<k) == 0 && k.hasSameRule(o, p):
 		return false
@@ -211,7 +211,7 @@ func (a *accessAudit) mayBypass(group *entranceGroup, g guard) bool {
 func (a *accessAudit) matchesAllMembers(p *Route, group *entranceGroup) bool {
 	if group.lastGuard != p {
 		group.lastGuard, group.isMatched = p, !slices.ContainsFunc(group.members, func(o entrance) bool {
-			return !a.matchesEveryAlias(guard{route: p, via: o.Route}, o.Route)
+			return !a.matchesEveryAlias(guard{route: p, forwarder: o.Route}, o.Route)
 		})
 	}
 	return group.isMatched

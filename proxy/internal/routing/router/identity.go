@@ -127,12 +127,12 @@ func (t *Table) findIdentityHeaders(copied []string) (map[*Route][]string, map[s
 func (t *Table) farmsWithHeadersOf(r *Route) (farms []string) {
 	serving := t.Routes.servingRoutes(r)
 	possible := t.Routes.farmsOf(r) // without the routes that others shadow
-	for _, via := range serving {
-		if slices.Contains(possible, via.Farm) {
-			farms = append(farms, t.farmsReachedBy(via)...)
+	for _, forwarder := range serving {
+		if slices.Contains(possible, forwarder.Farm) {
+			farms = append(farms, t.farmsReachedBy(forwarder)...)
 		}
 	}
-	servesAll := func(via *Route) bool { return routeCovers(via, r) }
+	servesAll := func(forwarder *Route) bool { return routeCovers(forwarder, r) }
 	if t.HasOrigin && !r.isTerminal && !slices.ContainsFunc(serving, servesAll) {
 		farms = append(farms, t.OriginFarm)
 	}
