@@ -25,157 +25,256 @@ const module = "backhand"
 
 // allowedImports lists, for each package of this module, the other packages of this module that
 // its non-test files may import. TestAllowedImports fails for a package that is not listed. The
-// table enforces three rules: balancing decisions never touch a socket, proxy and gossip are
-// independent, and only the command line imports the agent.
+// table enforces these rules: balancing decisions never touch a socket, the proxy does not send or
+// receive beats, the router and its filters know nothing of connections, and no component imports
+// the agent.
 var allowedImports = map[string]string{
-	"gossip/finding":    "", // any package may import it
-	"gossip/node":       "",
-	"gossip/wire":       "gossip/node",
-	"gossip/sampler":    "gossip/node proxy/h1", // health checks parse responses with the proxy's codec
-	"gossip":            "gossip/node gossip/wire",
-	"gossip/heartbeat":  "gossip gossip/node",
-	"gossip/memberlist": "gossip gossip/node gossip/wire",
-	"gossip/doctor":     "gossip gossip/node gossip/wire",
+	"gossip":               "gossip/node gossip/wire",
+	"gossip/admit":         "gossip/node",
+	"gossip/doctor":        "gossip gossip/node gossip/wire",
+	"gossip/finding":       "",
+	"gossip/heartbeat":     "gossip gossip/node",
+	"gossip/memberlist":    "gossip gossip/wire",
+	"gossip/node":          "",
+	"gossip/pace":          "",
+	"gossip/sampler":       "gossip/node",
+	"gossip/text/document": "gossip/text/human gossip/text/spelling",
+	"gossip/text/human":    "",
+	"gossip/text/spelling": "",
+	"gossip/text/tabular":  "gossip/text/human",
+	"gossip/wire":          "gossip/node",
 
 	"candidacy":     "gossip/node",
-	"candidacy/sim": "candidacy gossip/node",
+	"candidacy/sim": "candidacy gossip/admit gossip/node",
 
-	"proxy": "candidacy gossip/node proxy/h1 proxy/internal/codec/h2 proxy/internal/codec/h3 proxy/internal/message/rfc7239 proxy/internal/codec/socket proxy/internal/message/urlpath " +
-		"proxy/internal/message/failure proxy/internal/codec/h2c proxy/internal/message/headers proxy/internal/upstream/hedging proxy/internal/upstream/hop proxy/internal/codec/proxyprotocol proxy/internal/message/urlmap " +
-		"proxy/internal/message/classify proxy/internal/message/compression proxy/errorpage proxy/internal/detect/redirectloop proxy/internal/detect/handshake proxy/internal/detect/overload proxy/internal/message/reloadpage " +
-		"proxy/internal/routing/filter proxy/internal/routing/filter/* proxy/internal/message/memory " +
-		"proxy/internal/routing/htpasswd proxy/internal/routing/netset proxy/internal/upstream/pool proxy/internal/routing/rate proxy/internal/message/spool proxy/internal/routing/when " +
-		"proxy/internal/routing/waitqueue proxy/internal/message/tracecontext proxy/internal/codec/stream proxy/internal/detect/hang proxy/internal/copies proxy/internal/copies/sitemap proxy/route proxy/internal/routing/router",
-	"proxy/h1": "",
+	"proxy": "candidacy gossip/admit gossip/node proxy/errorpage proxy/h1 proxy/internal/codec/h2 proxy/internal/codec/h2c " +
+		"proxy/internal/codec/h3 proxy/internal/codec/proxyprotocol proxy/internal/codec/socket " +
+		"proxy/internal/codec/stream proxy/internal/copies proxy/internal/copies/sitemap " +
+		"proxy/internal/detect/handshake proxy/internal/detect/hang proxy/internal/detect/overload " +
+		"proxy/internal/detect/redirectloop proxy/internal/message/classify proxy/internal/message/compression " +
+		"proxy/internal/message/failure proxy/internal/message/headers proxy/internal/message/memory " +
+		"proxy/internal/message/reloadpage proxy/internal/message/spool proxy/internal/message/tracecontext " +
+		"proxy/internal/message/urlmap proxy/internal/message/urlpath proxy/internal/routing/filter " +
+		"proxy/internal/routing/filter/* proxy/internal/routing/htpasswd proxy/internal/routing/rate " +
+		"proxy/internal/routing/router proxy/internal/routing/waitqueue proxy/internal/routing/when " +
+		"proxy/internal/upstream/hedging proxy/internal/upstream/hop proxy/internal/upstream/pool proxy/route",
+	"proxy/errorpage": "proxy/h1 proxy/internal/message/headers",
+	"proxy/h1":        "",
+	"proxy/route":     "candidacy gossip/node proxy/errorpage proxy/internal/routing/filter/* proxy/internal/upstream/hop",
 
-	// The router knows neither connections nor the exchange.
-	"proxy/route":                   "candidacy gossip/node proxy/errorpage proxy/internal/routing/filter/* proxy/internal/upstream/hop",
-	"proxy/internal/routing/router": filterImports + " candidacy proxy/route proxy/internal/routing/filter proxy/internal/routing/filter/* proxy/internal/upstream/hop proxy/internal/copies",
+	"proxy/internal/codec/h2": "proxy/h1 proxy/internal/codec/socket proxy/internal/codec/stream",
+	"proxy/internal/codec/h2c": "proxy/h1 proxy/internal/codec/socket proxy/internal/message/failure proxy/internal/message/headers " +
+		"proxy/internal/upstream/pool",
+	"proxy/internal/codec/h3":            "proxy/h1 proxy/internal/codec/socket proxy/internal/codec/stream",
+	"proxy/internal/codec/proxyprotocol": "proxy/internal/codec/socket proxy/internal/message/headers",
+	"proxy/internal/codec/socket":        "",
+	"proxy/internal/codec/stream":        "proxy/h1",
 
-	"proxy/internal/codec/h2":        "proxy/internal/codec/stream proxy/h1 proxy/internal/codec/socket",
-	"proxy/internal/codec/h3":        "proxy/h1 proxy/internal/codec/stream proxy/internal/codec/socket",
-	"proxy/internal/codec/stream":    "proxy/h1",
-	"proxy/internal/upstream/pool":   "gossip/node proxy/internal/codec/socket",
-	"proxy/internal/message/rfc7239": "",
-	"proxy/internal/codec/socket":    "",
-	"proxy/internal/message/spool":   "proxy/internal/codec/socket",
-	"proxy/internal/message/urlpath": "",
-
-	"proxy/internal/message/failure":     "proxy/h1 proxy/internal/codec/socket",
-	"proxy/internal/codec/h2c":           "proxy/h1 proxy/internal/message/failure proxy/internal/message/headers proxy/internal/upstream/pool proxy/internal/codec/socket",
-	"proxy/internal/message/headers":     "gossip/node proxy/h1 proxy/internal/message/rfc7239",
-	"proxy/internal/upstream/hedging":    "gossip/node",
-	"proxy/internal/upstream/hop":        "gossip/node proxy/h1 proxy/internal/message/failure proxy/internal/message/headers",
-	"proxy/internal/codec/proxyprotocol": "proxy/internal/message/headers proxy/internal/codec/socket",
-	"proxy/internal/message/urlmap":      "gossip/node proxy/h1 proxy/internal/message/headers proxy/internal/message/urlpath",
-
-	"proxy/internal/message/compression": "proxy/h1 proxy/internal/message/headers proxy/internal/message/memory",
-	"proxy/errorpage":                    "gossip/node proxy/h1 proxy/internal/message/headers",
-	"proxy/internal/detect/overload":     "gossip/node",
-	"proxy/internal/message/reloadpage":  "proxy/h1 proxy/internal/message/classify proxy/errorpage proxy/internal/message/headers",
-	"proxy/internal/message/classify":    "gossip/node proxy/h1 proxy/internal/message/headers",
-	"proxy/internal/detect/handshake":    "",
-	"proxy/internal/detect/redirectloop": "proxy/h1 proxy/internal/message/headers",
-
-	"proxy/internal/routing/filter":   filterImports,
-	"proxy/internal/routing/filter/*": filterImports + " proxy/internal/routing/filter proxy/internal/routing/filter/*",
-
-	"proxy/internal/copies":         filterImports + " proxy/internal/routing/filter proxy/internal/copies/sitemap",
+	"proxy/internal/copies": "gossip/node proxy/errorpage proxy/h1 proxy/internal/copies/sitemap proxy/internal/message/classify " +
+		"proxy/internal/message/compression proxy/internal/message/headers proxy/internal/message/memory " +
+		"proxy/internal/routing/filter proxy/route",
 	"proxy/internal/copies/sitemap": "gossip/node",
 
-	"proxy/internal/routing/waitqueue": "proxy/internal/message/memory",
+	"proxy/internal/detect/handshake":    "",
+	"proxy/internal/detect/hang":         "",
+	"proxy/internal/detect/overload":     "gossip/admit gossip/node",
+	"proxy/internal/detect/redirectloop": "proxy/h1 proxy/internal/message/headers",
 
+	"proxy/internal/message/classify":     "gossip/node proxy/h1 proxy/internal/message/headers",
+	"proxy/internal/message/compression":  "proxy/h1 proxy/internal/message/headers proxy/internal/message/memory",
+	"proxy/internal/message/failure":      "proxy/h1 proxy/internal/codec/socket",
+	"proxy/internal/message/headers":      "gossip/node proxy/h1 proxy/internal/message/rfc7239",
+	"proxy/internal/message/memory":       "",
+	"proxy/internal/message/reloadpage":   "proxy/errorpage proxy/h1 proxy/internal/message/classify proxy/internal/message/headers",
+	"proxy/internal/message/rfc7239":      "",
+	"proxy/internal/message/spool":        "proxy/internal/codec/socket",
 	"proxy/internal/message/tracecontext": "proxy/h1 proxy/internal/message/headers",
+	"proxy/internal/message/urlmap":       "gossip/node proxy/h1 proxy/internal/message/headers proxy/internal/message/urlpath",
+	"proxy/internal/message/urlpath":      "",
 
-	"proxy/internal/routing/htpasswd": "gossip/node",
-	"proxy/internal/detect/hang":      "",
-	"proxy/internal/message/memory":   "",
+	"proxy/internal/routing/filter": "gossip/node proxy/errorpage proxy/h1 proxy/internal/message/headers proxy/internal/message/memory " +
+		"proxy/internal/message/urlpath proxy/internal/routing/htpasswd proxy/internal/routing/netset " +
+		"proxy/internal/routing/rate proxy/internal/routing/waitqueue",
+	"proxy/internal/routing/filter/*": "gossip/node proxy/errorpage proxy/h1 proxy/internal/message/classify proxy/internal/message/compression " +
+		"proxy/internal/message/failure proxy/internal/message/headers proxy/internal/message/rfc7239 " +
+		"proxy/internal/message/urlpath proxy/internal/routing/filter proxy/internal/routing/filter/* " +
+		"proxy/internal/routing/htpasswd proxy/internal/routing/netset proxy/internal/routing/rate " +
+		"proxy/internal/routing/waitqueue proxy/internal/routing/when",
+	"proxy/internal/routing/htpasswd": "",
 	"proxy/internal/routing/netset":   "",
 	"proxy/internal/routing/rate":     "gossip/node proxy/internal/message/memory",
-	"proxy/internal/routing/when":     "proxy/internal/message/urlpath",
+	"proxy/internal/routing/router": "candidacy gossip/node proxy/h1 proxy/internal/copies proxy/internal/message/failure " +
+		"proxy/internal/message/headers proxy/internal/message/urlpath proxy/internal/routing/filter " +
+		"proxy/internal/routing/filter/* proxy/internal/routing/netset proxy/internal/routing/rate " +
+		"proxy/internal/routing/when proxy/internal/upstream/hop proxy/route",
+	"proxy/internal/routing/waitqueue": "proxy/internal/message/memory",
+	"proxy/internal/routing/when":      "proxy/internal/message/urlpath",
 
-	"status":            "candidacy gossip/node status/clientaddr",
+	"proxy/internal/upstream/hedging": "gossip/node",
+	"proxy/internal/upstream/hop":     "gossip/node proxy/h1 proxy/internal/message/failure proxy/internal/message/headers",
+	"proxy/internal/upstream/pool":    "gossip/admit gossip/node proxy/internal/codec/socket",
+
+	"status":            "gossip/node",
 	"status/clientaddr": "",
-	"agent/athena":      "candidacy gossip/node status/clientaddr",
+	"status/page":       "candidacy gossip/node status status/clientaddr status/internal/cell",
+	"status/term":       "status status/internal/cell",
 
-	"agent/internal/cluster/replicated": "agent/internal/process/component gossip/node",
+	"status/internal/cell": "gossip/node status",
 
-	"agent/internal/cluster/bans":      "agent/config agent/internal/cluster agent/internal/process/component agent/internal/cluster/replicated agent/internal/process/upgrade gossip/node status",
-	"agent/internal/process/busyunit":  "gossip/node",
-	"agent/internal/cluster/channel":   "gossip/node",
-	"agent/internal/certs/acme":        "agent/internal/process/statedir agent/internal/cluster/channel agent/internal/process/component agent/internal/failover/dnszone agent/internal/failover/outside gossip/node status",
-	"agent/internal/failover/dnszone":  "agent/internal/process/component gossip/node",
-	"agent/internal/process/dnscache":  "agent/internal/process/component agent/internal/process/hostnet",
-	"agent/internal/process/hostnet":   "agent/internal/process/tcptable gossip",
-	"agent/internal/health/probes":     "agent/internal/process/component gossip/node proxy status",
-	"agent/internal/health/dnsmembers": "gossip/node",
-	"agent/internal/deploy/rollout":    "",
-	"agent/internal/failover/sharedip": "agent/internal/process/statedir gossip/node",
-	"gossip/text/spelling":             "",
-	"agent/internal/process/statedir":  "agent/internal/process/upgrade gossip/node",
-	"agent/internal/process/tcptable":  "",
-	"agent/internal/process/upgrade":   "",
+	"agent": "agent/config agent/control agent/filecheck agent/healthcheck agent/internal/certs/acme " +
+		"agent/internal/certs/clienttls agent/internal/cluster agent/internal/cluster/bans " +
+		"agent/internal/cluster/channel agent/internal/cluster/configdrift agent/internal/cluster/drainguard " +
+		"agent/internal/cluster/focus agent/internal/cluster/ratesharing agent/internal/cluster/replicated " +
+		"agent/internal/cluster/routedrift agent/internal/cluster/splits agent/internal/cluster/transports " +
+		"agent/internal/deploy agent/internal/deploy/farmguard agent/internal/deploy/rollout " +
+		"agent/internal/failover/dnsfailover agent/internal/failover/dnszone agent/internal/failover/outside " +
+		"agent/internal/failover/sharedip agent/internal/health agent/internal/health/copykeeper " +
+		"agent/internal/health/dnsmembers agent/internal/health/liveness agent/internal/health/pages " +
+		"agent/internal/health/probes agent/internal/interop agent/internal/interop/athenaapi " +
+		"agent/internal/interop/farmstore agent/internal/interop/mirror agent/internal/process/busyunit " +
+		"agent/internal/process/component agent/internal/process/connlimit agent/internal/process/dnscache " +
+		"agent/internal/process/hostnet agent/internal/process/listeners agent/internal/process/statedir " +
+		"agent/internal/process/upgrade agent/internal/report/accesslog agent/internal/report/diagnose " +
+		"agent/internal/report/eventlog agent/internal/report/notify agent/internal/report/recent " +
+		"agent/internal/report/redact agent/internal/report/tracing candidacy gossip gossip/doctor gossip/heartbeat " +
+		"gossip/node gossip/sampler gossip/wire proxy proxy/route status status/page",
+	"agent/athena": "gossip/node status/clientaddr",
+	"agent/config": "candidacy gossip gossip/node gossip/wire proxy proxy/errorpage proxy/h1 proxy/route",
+	"agent/control": "agent/config agent/internal/deploy/rollout agent/internal/failover/sharedip agent/internal/process/component " +
+		"agent/internal/process/hostnet agent/internal/report/eventlog gossip/doctor gossip/node gossip/wire proxy " +
+		"proxy/route status",
+	"agent/demo": "agent agent/config agent/control agent/internal/process/hostnet candidacy gossip gossip/node gossip/sampler " +
+		"gossip/wire proxy",
+	"agent/filecheck": "agent/config agent/control agent/internal/cluster/splits agent/internal/failover/sharedip " +
+		"agent/internal/process/component proxy proxy/route status",
+	"agent/healthcheck": "gossip/node proxy/h1",
 
-	"agent/internal/deploy": "agent/internal/health/pages agent/config agent/internal/cluster agent/internal/process/component agent/internal/health agent/internal/process/statedir agent/internal/process/upgrade " +
-		"agent/internal/deploy/farmguard agent/internal/deploy/rollout agent/internal/deploy/trial gossip gossip/node gossip/sampler proxy status",
-	"agent/internal/deploy/farmguard":   "agent/internal/process/component agent/internal/health/probes agent/internal/deploy/rollout gossip/node status",
-	"agent/internal/deploy/trial":       "agent/internal/health/pages agent/internal/deploy/rollout gossip/node proxy",
-	"agent/internal/cluster/routedrift": "agent/config agent/internal/cluster agent/internal/process/component candidacy gossip/node proxy status",
+	"agent/internal/certs/acme": "agent/internal/cluster/channel agent/internal/failover/dnszone agent/internal/failover/outside " +
+		"agent/internal/process/statedir gossip/node",
+	"agent/internal/certs/clienttls": "agent/config gossip/node",
 
-	"agent/internal/report/eventlog": "agent/config agent/internal/cluster agent/internal/process/component agent/internal/health/dnsmembers agent/internal/report/redact agent/internal/process/statedir agent/internal/process/upgrade gossip/node status",
-	"agent/internal/report/recent":   "agent/config agent/internal/cluster agent/internal/process/component agent/internal/report/redact gossip/node proxy status",
-
-	"agent/internal/report/redact":       "agent/config status",
-	"agent/internal/process/connlimit":   "agent/config agent/internal/process/component gossip/node gossip/sampler proxy",
+	"agent/internal/cluster": "agent/internal/cluster/channel agent/internal/cluster/replicated agent/internal/process/statedir gossip/node",
+	"agent/internal/cluster/bans": "agent/config agent/control agent/internal/cluster agent/internal/cluster/replicated " +
+		"agent/internal/process/component agent/internal/process/upgrade gossip/node status",
+	"agent/internal/cluster/channel":     "gossip/node",
+	"agent/internal/cluster/configdrift": "agent/config agent/internal/cluster gossip/node",
+	"agent/internal/cluster/drainguard":  "agent/control agent/internal/deploy/farmguard agent/internal/deploy/rollout gossip/node",
+	"agent/internal/cluster/focus":       "agent/config agent/internal/interop/athenaapi candidacy gossip gossip/node",
 	"agent/internal/cluster/ratesharing": "agent/config agent/internal/process/component agent/internal/process/upgrade gossip gossip/wire proxy status",
-	"agent/internal/health/liveness":     "agent/internal/process/component gossip/finding gossip/node status",
-	"agent/internal/cluster/configdrift": "agent/config agent/internal/cluster agent/internal/process/component gossip/node status",
-	"agent/internal/certs/clienttls":     "agent/config gossip/node",
-	"agent/internal/cluster":             "agent/internal/cluster/channel agent/internal/process/component agent/internal/cluster/replicated agent/internal/process/statedir gossip/node status",
-	"agent/internal/health":              "agent/config agent/internal/interop/farmstore agent/internal/certs/clienttls agent/internal/process/component agent/internal/process/dnscache agent/internal/health/dnsmembers agent/internal/process/upgrade gossip/node gossip/sampler proxy",
-	"agent/internal/cluster/splits":      "agent/config agent/internal/cluster agent/internal/process/component agent/internal/cluster/replicated gossip/text/spelling agent/internal/process/statedir gossip/node proxy status",
-	"agent/internal/cluster/transports":  "agent/config agent/internal/process/component agent/internal/process/hostnet agent/internal/process/statedir agent/internal/process/upgrade gossip gossip/memberlist gossip/node gossip/wire",
+	"agent/internal/cluster/replicated":  "gossip/node",
+	"agent/internal/cluster/routedrift":  "agent/config agent/internal/cluster agent/internal/process/component gossip/node proxy/route status",
+	"agent/internal/cluster/splits": "agent/config agent/control agent/internal/cluster agent/internal/cluster/replicated " +
+		"agent/internal/process/component agent/internal/process/statedir gossip/node proxy proxy/route status",
+	"agent/internal/cluster/transports": "agent/config agent/internal/process/component agent/internal/process/hostnet agent/internal/process/statedir " +
+		"agent/internal/process/upgrade gossip gossip/memberlist gossip/node gossip/wire",
 
-	"agent/internal/process/component": "gossip/node agent/config agent/internal/process/upgrade status",
-	"agent/internal/report/accesslog":  "agent/config agent/internal/process/component proxy status",
-	"agent/internal/report/tracing":    "agent/config agent/internal/process/component proxy status",
-	"agent/internal/process/listeners": "agent/config agent/internal/process/hostnet agent/internal/process/upgrade agent/internal/process/component proxy status",
-	"agent/internal/interop/athenaapi": "agent/config agent/internal/process/upgrade agent/internal/interop/farmstore agent/internal/process/listeners agent/internal/process/component agent/internal/health/dnsmembers candidacy gossip/node agent/athena",
-	"agent/internal/interop/mirror":    "agent/config agent/internal/interop/farmstore agent/internal/process/dnscache agent/internal/process/component gossip/node status agent/athena",
-	"agent/internal/interop":           "agent/config agent/internal/process/upgrade agent/internal/process/listeners agent/internal/process/component gossip gossip/heartbeat gossip/node gossip/sampler status",
+	"agent/internal/deploy": "agent/config agent/control agent/internal/cluster agent/internal/deploy/farmguard " +
+		"agent/internal/deploy/rollout agent/internal/deploy/trial agent/internal/health agent/internal/health/pages " +
+		"agent/internal/process/component agent/internal/process/statedir agent/internal/process/upgrade gossip " +
+		"gossip/node proxy status",
+	"agent/internal/deploy/farmguard": "agent/internal/deploy/rollout agent/internal/health/probes gossip/node status",
+	"agent/internal/deploy/rollout":   "",
+	"agent/internal/deploy/trial":     "agent/internal/deploy/rollout agent/internal/health/pages gossip/node proxy",
 
+	"agent/internal/failover/dnsfailover": "agent/config agent/internal/failover/dnszone agent/internal/failover/outside agent/internal/process/component " +
+		"gossip/doctor status",
+	"agent/internal/failover/dnszone": "agent/internal/process/component gossip/node",
+	"agent/internal/failover/outside": "agent/config agent/internal/cluster agent/internal/failover/dnszone agent/internal/process/component " +
+		"agent/internal/process/hostnet agent/internal/process/statedir gossip/doctor gossip/node status",
+	"agent/internal/failover/sharedip": "agent/internal/process/statedir gossip/node",
+
+	"agent/internal/health": "agent/config agent/healthcheck agent/internal/certs/clienttls agent/internal/health/dnsmembers " +
+		"agent/internal/interop/farmstore agent/internal/process/component agent/internal/process/dnscache " +
+		"agent/internal/process/upgrade gossip/admit gossip/node proxy",
+	"agent/internal/health/copykeeper": "agent/config agent/internal/process/component agent/internal/process/statedir agent/internal/process/upgrade " +
+		"proxy proxy/route status",
+	"agent/internal/health/dnsmembers": "gossip/node",
+	"agent/internal/health/liveness":   "agent/internal/process/component gossip/node status",
+	"agent/internal/health/pages": "agent/config agent/internal/deploy/rollout agent/internal/health agent/internal/process/component " +
+		"agent/internal/process/statedir agent/internal/process/upgrade gossip gossip/node proxy status",
+	"agent/internal/health/probes": "agent/internal/process/component gossip/node proxy status",
+
+	"agent/internal/interop": "agent/config agent/healthcheck agent/internal/process/component agent/internal/process/listeners " +
+		"agent/internal/process/upgrade gossip gossip/admit gossip/heartbeat gossip/node status",
+	"agent/internal/interop/athenaapi": "agent/athena agent/config agent/internal/health/dnsmembers agent/internal/interop/farmstore " +
+		"agent/internal/process/component agent/internal/process/listeners agent/internal/process/upgrade candidacy " +
+		"gossip/node",
 	"agent/internal/interop/farmstore": "agent/internal/process/statedir gossip/node",
-	"gossip/text/document":             "gossip/text/spelling gossip/node",
+	"agent/internal/interop/mirror": "agent/athena agent/config agent/internal/interop/farmstore agent/internal/process/component " +
+		"agent/internal/process/dnscache gossip/node status",
 
-	"agent/internal/failover/dnsfailover": "agent/config agent/internal/process/component agent/internal/failover/dnszone agent/internal/failover/outside gossip/doctor gossip/node status",
-	"agent/internal/failover/outside":     "agent/config agent/internal/cluster agent/internal/process/component agent/internal/failover/dnszone agent/internal/process/hostnet agent/internal/process/statedir gossip/doctor gossip/node status",
-	"agent/internal/health/copykeeper":    "agent/config agent/internal/process/component agent/internal/process/statedir agent/internal/process/upgrade proxy status",
-	"agent/internal/health/pages":         "agent/config agent/internal/process/component agent/internal/deploy/rollout agent/internal/health agent/internal/process/statedir agent/internal/process/upgrade gossip gossip/node proxy status",
-	"agent/internal/report/notify":        "agent/config agent/internal/cluster agent/internal/process/component agent/internal/process/hostnet agent/internal/process/statedir gossip/node status",
+	"agent/internal/process/busyunit":  "gossip/node",
+	"agent/internal/process/component": "agent/config agent/internal/process/upgrade gossip/node status",
+	"agent/internal/process/connlimit": "agent/config agent/internal/process/component gossip/node gossip/sampler proxy",
+	"agent/internal/process/dnscache":  "agent/internal/process/hostnet",
+	"agent/internal/process/hostnet":   "agent/internal/process/tcptable gossip",
+	"agent/internal/process/listeners": "agent/config agent/internal/process/component agent/internal/process/hostnet agent/internal/process/upgrade " +
+		"proxy status",
+	"agent/internal/process/statedir": "agent/internal/process/upgrade gossip/node",
+	"agent/internal/process/tcptable": "",
+	"agent/internal/process/upgrade":  "",
 
-	"agent/config": "gossip/text/document gossip/text/spelling candidacy gossip gossip/node gossip/wire proxy proxy/h1",
-	"agent": "agent/internal/process/busyunit agent/internal/certs/clienttls agent/internal/cluster agent/internal/health agent/internal/cluster/splits agent/internal/cluster/transports agent/internal/report/redact agent/internal/process/connlimit agent/internal/cluster/ratesharing agent/internal/health/liveness agent/internal/cluster/configdrift " +
-		"agent/config agent/internal/interop/farmstore agent/internal/process/dnscache agent/internal/health/dnsmembers agent/internal/failover/sharedip gossip/text/spelling candidacy gossip gossip/heartbeat gossip/memberlist gossip/node gossip/sampler gossip/wire " +
-		"agent/internal/certs/acme agent/internal/failover/dnszone agent/internal/cluster/bans agent/internal/cluster/channel agent/internal/report/recent agent/internal/deploy/farmguard agent/internal/process/hostnet agent/internal/cluster/routedrift agent/internal/cluster/replicated agent/internal/deploy/rollout agent/internal/deploy " +
-		"agent/internal/report/accesslog agent/internal/interop/athenaapi agent/internal/process/listeners agent/internal/interop/mirror agent/internal/interop agent/internal/process/component agent/internal/health/probes agent/internal/process/statedir agent/internal/process/upgrade " +
-		"agent/internal/failover/dnsfailover agent/internal/report/notify agent/internal/health/pages agent/internal/health/copykeeper agent/internal/failover/outside gossip/doctor agent/internal/report/eventlog agent/internal/report/tracing proxy proxy/h1 status agent/athena",
-	"agent/demo": "agent/internal/process/component agent/internal/process/hostnet agent agent/config agent/internal/interop/farmstore candidacy gossip gossip/memberlist gossip/node gossip/sampler gossip/wire " +
-		"proxy status agent/athena",
+	"agent/internal/report/accesslog": "agent/config agent/internal/process/component proxy status",
+	"agent/internal/report/diagnose":  "agent/config agent/internal/cluster gossip gossip/node gossip/wire status",
+	"agent/internal/report/eventlog": "agent/config agent/internal/cluster agent/internal/health/dnsmembers agent/internal/process/component " +
+		"agent/internal/process/statedir agent/internal/process/upgrade agent/internal/report/redact gossip/node status",
+	"agent/internal/report/notify": "agent/config agent/internal/cluster agent/internal/process/component agent/internal/process/hostnet " +
+		"agent/internal/process/statedir gossip/node status",
+	"agent/internal/report/recent": "agent/config agent/control agent/internal/cluster agent/internal/process/component " +
+		"agent/internal/report/redact gossip/node proxy status",
+	"agent/internal/report/redact":  "agent/config status",
+	"agent/internal/report/tracing": "agent/config agent/internal/process/component proxy status",
 
-	"cmd/backhand/internal/urlcheck": "agent gossip/doctor gossip/node",
-	"cmd/backhand/internal/convert":  "cmd/backhand/internal/webconf agent/config candidacy gossip/node proxy",
-	"cmd/backhand/internal/setup":    "cmd/backhand/internal/webconf agent agent/config candidacy gossip gossip/doctor gossip/node gossip/sampler gossip/wire proxy status",
+	"cmd/backhand": "agent agent/athena agent/config agent/control agent/demo agent/filecheck candidacy candidacy/sim " +
+		"cmd/backhand/internal/convert cmd/backhand/internal/setup cmd/backhand/internal/urlcheck gossip/doctor " +
+		"gossip/node gossip/sampler gossip/wire proxy status status/term",
+
+	"cmd/backhand/internal/convert": "agent/config candidacy cmd/backhand/internal/webconf gossip/node proxy proxy/route",
+	"cmd/backhand/internal/setup": "agent agent/config agent/healthcheck candidacy cmd/backhand/internal/webconf gossip gossip/doctor gossip/node " +
+		"gossip/wire proxy proxy/route status status/page",
+	"cmd/backhand/internal/urlcheck": "agent/control gossip/doctor",
 	"cmd/backhand/internal/webconf":  "",
-
-	"cmd/backhand": "agent agent/config agent/demo candidacy candidacy/sim cmd/backhand/internal/convert cmd/backhand/internal/setup cmd/backhand/internal/urlcheck gossip/doctor gossip/node gossip/sampler gossip/wire status agent/athena",
 }
 
-// filterImports lists the packages that the filters, which implement route rules, may import. It
-// omits proxy and the packages that handle connections (socket, pool, h2 and h2c), so that a filter
-// cannot depend on how requests are forwarded.
-const filterImports = "proxy/h1 proxy/internal/message/classify proxy/internal/message/compression proxy/errorpage proxy/internal/message/failure " +
-	"proxy/internal/message/headers proxy/internal/routing/htpasswd proxy/internal/message/memory proxy/internal/routing/netset proxy/internal/routing/rate " +
-	"proxy/internal/message/rfc7239 proxy/internal/message/urlpath proxy/internal/routing/when proxy/internal/routing/waitqueue gossip/node"
+// isPlumbing reports whether any package may import pkg, except other plumbing, whose imports are
+// listed.
+func isPlumbing(pkg string) bool {
+	return pkg == "gossip/finding" || pkg == "gossip/pace" || strings.HasPrefix(pkg, "gossip/text/")
+}
+
+// layers gives the rank of each top-level directory. A package imports only from its own directory
+// and those of lower rank, so proxy and status are independent.
+var layers = map[string]int{"gossip": 0, "candidacy": 1, "proxy": 2, "status": 2, "agent": 3, "cmd": 4}
+
+func TestNoImportPointsUpward(t *testing.T) {
+	for _, p := range listPackages(t) {
+		from, _, _ := strings.Cut(p.relativePath(), "/")
+		for _, i := range p.Imports {
+			rest, ours := strings.CutPrefix(i, module+"/")
+			if to, _, _ := strings.Cut(rest, "/"); ours && to != from && layers[to] >= layers[from] {
+				t.Errorf("%s imports %s, which is not below it", p.relativePath(), rest)
+			}
+		}
+	}
+}
+
+func TestFoldersAreSmall(t *testing.T) {
+	const limit = 12
+	children := map[string]map[string]bool{}
+	for _, p := range listPackages(t) {
+		for dir := p.relativePath(); dir != "."; dir = path.Dir(dir) {
+			if children[path.Dir(dir)] == nil {
+				children[path.Dir(dir)] = map[string]bool{}
+			}
+			children[path.Dir(dir)][dir] = true
+		}
+	}
+	for dir, list := range children {
+		if len(list) > limit {
+			t.Errorf("%s has %d packages and folders, want at most %d: group them by subject", dir, len(list), limit)
+		}
+	}
+}
 
 // tableName returns the key under which a package appears in the tables of allowed imports. All
 // filter packages share one key.
@@ -259,7 +358,7 @@ func checkModuleImports(p listedPackage) (complaints []string) {
 		to, ours := strings.CutPrefix(i, module+"/")
 		_, onlyForTests := allowedTestImports[to]
 		switch {
-		case !ours, to == "gossip/finding":
+		case !ours, isPlumbing(to) && !isPlumbing(p.relativePath()):
 		case onlyForTests && !isTest:
 			complaints = append(complaints, fmt.Sprintf("%s imports %s, which is for tests only", p.relativePath(), to))
 		case !slices.Contains(allowed, tableName(to)):
@@ -270,7 +369,7 @@ func checkModuleImports(p listedPackage) (complaints []string) {
 }
 
 // purePackages lists the packages that make balancing decisions.
-var purePackages = []string{"gossip/node", "candidacy", "candidacy/sim"}
+var purePackages = []string{"gossip/node", "gossip/admit", "candidacy", "candidacy/sim"}
 
 // restrictedImports lists external imports that only some packages may use, or that some packages
 // must not use. Each entry gives the reason.
@@ -284,7 +383,7 @@ var restrictedImports = []struct {
 		"Prometheus", func(i string) bool {
 			return strings.HasPrefix(i, "github.com/prometheus/") && !strings.HasPrefix(i, "github.com/prometheus/procfs")
 		},
-		func(p string) bool { return p != "status" && p != "agent/athena" },
+		func(p string) bool { return p != "status" },
 		"only status knows Prometheus",
 	},
 	{
@@ -299,8 +398,10 @@ var restrictedImports = []struct {
 	},
 	{
 		"procfs", func(i string) bool { return strings.HasPrefix(i, "github.com/prometheus/procfs") },
-		func(p string) bool { return p != "gossip/sampler" && p != "cmd/backhand/internal/setup" },
-		"only gossip/sampler measures the host, and setup finds its web server",
+		func(p string) bool {
+			return p != "gossip/sampler" && p != "agent/internal/process/upgrade" && !strings.HasPrefix(p, "cmd/")
+		},
+		"only gossip/sampler measures the host; upgrades and the commands look up processes",
 	},
 	{
 		"the network or the system", func(i string) bool { return slices.Contains([]string{"net/http", "os", "syscall"}, i) },
@@ -317,7 +418,7 @@ var restrictedImports = []struct {
 			return strings.Contains(strings.Split(i, "/")[0], ".") && !strings.HasPrefix(i, "github.com/expr-lang/expr")
 		},
 		func(p string) bool { return slices.Contains([]string{"gossip/node", "candidacy"}, p) },
-		"everything imports these two, so they import only the standard library, and what byExpr needs",
+		"everything imports these two, so they import no library but the one that byExpr needs",
 	},
 	{
 		"testing", func(i string) bool { return i == "testing" || strings.HasPrefix(i, "testing/") },

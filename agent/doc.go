@@ -1,6 +1,6 @@
 // Package agent implements the backhand daemon. It connects the otherwise independent packages,
-// owns every goroutine, and orders startup and shutdown. To embed an agent in a program, see the
-// example.
+// owns every goroutine, and orders startup and shutdown. To embed an agent in a program, see
+// contrib/docs/install.md.
 //
 //	                 beats                                     requests
 //	peers  ───────►  gossip  ──► merge ──► node.Snapshot ──►  proxy  ───────► members, own origin
@@ -24,12 +24,12 @@
 //	          member_*.go, notes.go, shared_address*.go
 //	requests  routes.go, farms.go, readiness.go
 //	status    status.go, findings.go, diagnostics.go
-//	commands  control_server.go and drain.go; the methods of [control.Client] are in *_client.go
+//	commands  control_server.go and drain.go; package control has their types and the client
 //
 // # Pushed state
 //
 // Operators and programs can push the state and statistics of configured farms and physicals
-// through the Athena API ([athena], package agent/athena). Package agent/internal/interop/farmstore stores them,
+// through the Athena API ([athena] in the configuration). Package farmstore stores them,
 // snapshots include them, and gossip notes replicate them over the beat transports to agents that
 // list the same farms. Results of this agent's own health checks (check in [[farm]]) go to the same
 // store but stay local. Statistics pushed about this node travel in its beats for five minutes
@@ -41,8 +41,8 @@
 //
 // # Lifecycle
 //
-// An agent is a list of components (see internal/component), which components.go gives in start
-// order. Package internal/cluster asks peers, and internal/statedir owns node.state_dir.
+// An agent is a list of components (see package component), which components.go gives in start
+// order. Package cluster asks peers, and package statedir owns node.state_dir.
 //
 // [New] opens everything that can fail and starts nothing. [Agent.Run] starts the components and
 // returns when all have stopped. On shutdown the agent announces that it is leaving, asks clients

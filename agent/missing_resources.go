@@ -3,7 +3,6 @@ package agent
 import (
 	"errors"
 	"slices"
-	"strings"
 	"time"
 
 	"backhand/agent/config"
@@ -25,7 +24,7 @@ func missingResourceFindings(cfg *config.Config, now time.Time) (out []finding.F
 		case x.Certificate:
 			out = append(out, newFinding(finding.Certificate, x.Message+"; other certificates are not affected",
 				"fix the certificate's files, which the agent keeps retrying"))
-		case strings.HasPrefix(x.What, "error_pages "):
+		case x.ErrorPage:
 			out = append(out, newFinding(finding.ErrorPage, x.Message+"; until then the page is not used",
 				"fix the file, which the agent keeps retrying"))
 		case x.Listen == "": // otherwise the listener reports it

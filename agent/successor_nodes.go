@@ -12,7 +12,7 @@ import (
 // After an upgrade, only the new process receives beats. Requests that the old one holds must still
 // see their members return, so it copies the new process's nodes for as long as it holds any.
 
-// agedNode is a node with the age of its last beat. Its field names are part of the protocol.
+// agedNode is a node with the age of its last beat. Its JSON keys are part of the protocol.
 type agedNode struct {
 	Node *node.Node    `json:"Node"`
 	Age  time.Duration `json:"Age"`
@@ -29,8 +29,8 @@ func (a *Agent) agedNodes() []agedNode {
 	return all
 }
 
-// copySuccessorNodes makes further snapshots use the nodes of the new process. After an error, as
-// with a successor of an older version, the previous nodes apply.
+// copySuccessorNodes makes further snapshots use the nodes of the new process. After an error, the
+// previous nodes apply.
 func (a *Agent) copySuccessorNodes(ctx context.Context, successor *control.Client) {
 	var all []agedNode
 	if successor.Call(ctx, http.MethodGet, "/nodes", nil, &all) != nil {

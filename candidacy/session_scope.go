@@ -5,7 +5,7 @@ import "strings"
 // When a session moves, the application may set no cookie whose attributes the new sticky cookie
 // could copy, and browsers do not send attributes. The load balancer that saw them may be the host
 // that has died. So the client keeps them in a second cookie, with a value such as
-// "secure|none|.example.com". The sticky cookie cannot hold them: older agents must read it.
+// "secure|none|.example.com". The sticky cookie cannot hold them: release 1.10 must read it.
 
 const (
 	scopeCookieSuffix = "_SCOPE"

@@ -14,7 +14,7 @@ import (
 const peerAddressExpiry = 7 * 24 * time.Hour
 
 // PeerAddress is the address at which a peer can be asked if multicast or broadcast fails. Agents
-// store it as JSON, so its field names must not change.
+// store it as JSON, so its JSON keys must not change.
 type PeerAddress struct {
 	ID   node.ID    `json:"id"`
 	Name string     `json:"name"` // untrusted

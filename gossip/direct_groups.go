@@ -50,7 +50,7 @@ func (d Destination) reach() int {
 }
 
 // excludes reports whether a direct copy that names the given groups is from another cluster. One
-// that names none is from release 1.9, or from a host that lists this one.
+// that names none is from a host that lists this one.
 func (s *groupSet) excludes(named []uint32) bool {
 	isOurs := func(mark uint32) bool { return slices.Contains(s.marks, mark) }
 	return len(named) > 0 && !slices.ContainsFunc(named, isOurs)

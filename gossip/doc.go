@@ -31,6 +31,6 @@
 // agent also rejoins the group now and then, which may be enough for a switch.
 //
 // With memberlist, the nodes that departed last keep getting beats, so service resumes within three
-// beats after a partition heals. If one side runs 1.4 or older, or was restarted meanwhile, it
-// waits for the next retry of the seeds.
+// beats after a partition heals. If one side was restarted meanwhile, it waits for the next
+// retry of the seeds.
 package gossip

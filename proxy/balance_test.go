@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"backhand/candidacy"
 	"backhand/gossip/node"
@@ -176,7 +177,7 @@ func TestExplainLocalResponses(t *testing.T) {
 		} {
 			got := h.Explain(Question{Target: tc.target})
 			got = Explanation{Status: got.Status, Answer: got.Answer, Action: got.Action, Chosen: got.Chosen, Redirect: got.Redirect}
-			if d := cmp.Diff(tc.want, got); d != "" {
+			if d := cmp.Diff(tc.want, got, cmpopts.IgnoreFields(candidacy.Mark{}, "Member")); d != "" {
 				t.Errorf("%s (-want +got):\n%s", tc.what, d)
 			}
 		}

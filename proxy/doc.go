@@ -24,7 +24,7 @@
 //
 // # Jobs that span the stages
 //
-// Configuration: handler.go holds what lasts, and site.go and listener.go what a reload replaces.
+// Configuration: proxy.go holds what lasts, and settings.go and listener.go what a reload replaces.
 // explain.go and site_analysis.go answer questions about a site without sending a request.
 //
 // Overload: activity.go and endpoint.go tell work from long polls and streams, and reputation.go
@@ -50,8 +50,8 @@
 // memory_shortage.go.
 //
 // Code that needs no exchange is in h1 (the HTTP/1 codec) and the packages under internal. The
-// settings of routes are in package route, internal/router interprets them, and their rules are
-// under internal/filter.
+// settings of routes are in package route, package router interprets them, and their rules are
+// under internal/routing/filter.
 //
 // # Keep-alive
 //

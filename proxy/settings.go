@@ -53,7 +53,7 @@ type Settings struct {
 	NamedPages map[string][]string
 	// AwaitsCertificate reports whether HTTPS cannot work for a normalized name yet, which is then
 	// not redirected. It may be nil.
-	AwaitsCertificate func(name string) bool
+	AwaitsCertificate func(name string) bool `json:"-"`
 
 	Trusted []netip.Prefix // proxies whose forwarding headers are trusted
 	// ClientHeader names the header in which trusted proxies send the client's address, such as

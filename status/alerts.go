@@ -33,7 +33,7 @@ func (cs *clusterStatus) isRestarting(f *farmStatus) bool {
 func (cs *clusterStatus) setAlert(f *farmStatus, c *trackedCause) {
 	p := cmp.Or(f.history, new(farmHistory))
 	overload := cs.findOverload(f)
-	isOfHost := f.diagnosis.code == diagnosisRelease && f.availableMembers > 1
+	isOfHost := f.diagnosis.code == DiagnosisRelease && f.availableMembers > 1
 	if f.diagnosis.code == diagnosisHost {
 		isOfHost = overload == nil // members that queue for a missing host have no fault of their own
 	}
@@ -83,5 +83,6 @@ func (cs *clusterStatus) setAlert(f *farmStatus, c *trackedCause) {
 	}
 	if c.Alert != "" {
 		c.Subject = human.Printable(f.name)
+		c.IsOfAllSites = len(f.problemSites()) == len(f.sites)
 	}
 }

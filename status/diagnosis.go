@@ -15,7 +15,7 @@ import (
 // The values of [Cause.Diagnosis].
 const (
 	diagnosisHost        = "host"
-	diagnosisRelease     = "release"
+	DiagnosisRelease     = "release"
 	diagnosisShared      = "shared"
 	diagnosisOverload    = "overload"
 	diagnosisLimit       = "limit"
@@ -302,7 +302,7 @@ func diagnoseRelease(releases []Release, hitsOthers bool) diagnosis {
 	}
 	hosts := Cause{Members: names, More: len(releases) - len(names)}.SubjectText()
 	d := diagnosis{
-		code:        diagnosisRelease,
+		code:        DiagnosisRelease,
 		explanation: "This began with the deployment of " + cmp.Or(human.Printable(first.Version), "a release") + " on " + hosts,
 		remedy:      "roll back there, by running the same backhand deploy with " + cmp.Or(human.Printable(first.Previous), "the last version that worked"),
 	}

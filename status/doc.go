@@ -1,5 +1,6 @@
-// Package status presents the cluster as this agent sees it: as the status page at /backhand/, as
-// JSON, as terminal tables and as Prometheus metrics. No other package imports Prometheus.
+// Package status judges the cluster as this agent sees it. Its result is a [View], which is also
+// the JSON. Packages page and term draw a View, and notifications and deployments act on its
+// verdict. The package also exports the metrics, and no other imports Prometheus's client.
 //
 // [NewView] builds a [View] from the same [node.Snapshot] that requests are balanced by, so the
 // page cannot disagree with the balancer about which members are candidates. Traffic totals are
@@ -12,10 +13,6 @@
 //	history*.go        samples once per second and records rates, routing and events (events.go)
 //	host_load.go       records each host's load, and recognizes other work and joins
 //	view*.go           builds the View; metrics*.go exports the same data to Prometheus
-//	page*.go           renders the View as HTML, the map in page_flow.go; terminal.go as text
-//
-// All HTML is rendered by the agent. The script polls for the whole page and patches the DOM. If
-// updates stop, the style sheet alone shows "No data".
 //
 // Physicals and farms have mod_athena's three independent flags: on/off, up/down and in/out. Their
 // [State] is the first of off, down and out that applies. The page and the terminal show a member's

@@ -20,14 +20,14 @@ import (
 // Now is the current time in all tests.
 var Now = time.Date(2026, 11, 21, 21, 33, 45, 0, time.UTC)
 
-// TestID returns a fixed ID that is easy to find in a golden file.
-func TestID(n byte) node.ID { return node.ID{0: n, 15: n} }
+// FixtureID returns a fixed ID that is easy to find in a golden file.
+func FixtureID(n byte) node.ID { return node.ID{0: n, 15: n} }
 
 // HealthyNode returns a healthy, idle node that serves the given farms and sent a beat half a
 // second ago.
 func HealthyNode(n byte, name string, farms ...string) *node.Node {
 	out := &node.Node{
-		ID: TestID(n), Boot: 1, Sequence: 100, Name: name, Addr: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 58, 4, n}), 80),
+		ID: FixtureID(n), Boot: 1, Sequence: 100, Name: name, Addr: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 58, 4, n}), 80),
 		State: node.Up, VersionMin: 1, VersionMax: 1, ConfigHash: 0xc0ffee, Interval: time.Second,
 		Heard: Now.Add(-500 * time.Millisecond),
 		Stats: node.Stats{
@@ -69,7 +69,7 @@ func Physical(farm, name, to string) node.Physical {
 // Snapshot returns a snapshot that node 1 took 100 ms ago.
 func Snapshot(live *node.LiveSet, nodes []*node.Node, physicals ...node.Physical) *node.Snapshot {
 	return node.NewSnapshot(node.Parts{
-		Taken: Now.Add(-100 * time.Millisecond), Self: TestID(1), Nodes: nodes, Physicals: physicals, HighWater: 8, Live: live,
+		Taken: Now.Add(-100 * time.Millisecond), Self: FixtureID(1), Nodes: nodes, Physicals: physicals, HighWater: 8, Live: live,
 	})
 }
 
@@ -93,7 +93,7 @@ func SendRequests(s *node.Snapshot, farm, name string, requests, inFlight int) {
 // SampleInfo returns the Info of the load balancer in the sample cluster that most tests use.
 func SampleInfo() Info {
 	return Info{
-		Cluster: "web", Name: "balancer", ID: TestID(1), State: node.Up, Version: "0.1.0", Build: "1a2b3c4 go1.26",
+		Cluster: "web", Name: "balancer", ID: FixtureID(1), State: node.Up, Version: "0.1.0", Build: "1a2b3c4 go1.26",
 		Started: Now.Add(-26 * time.Hour), ConfigPath: "/etc/backhand/backhand.toml", ConfigHash: 0xc0ffee,
 		Routes: []Route{
 			{
@@ -182,10 +182,10 @@ func NewSimCluster(members int) *SimCluster {
 	s := &SimCluster{Now: Now, Silent: map[string]bool{}, live: node.NewLiveSet()}
 	s.Metrics = newMetrics(s.Source, s.Clock)
 	s.Info = Info{
-		Cluster: "shop", Name: "lb", ID: TestID(1), Version: "1.3.0", Started: Now, History: s.Metrics.History(),
+		Cluster: "shop", Name: "lb", ID: FixtureID(1), Version: "1.3.0", Started: Now, History: s.Metrics.History(),
 		Routes: []Route{{Name: "/", Farm: "web", Chain: []string{"byAge 6b", "byError 5s", "bySubset 64", "byTraffic", "orElse 2"}, WhenEmpty: "503"}},
 	}
-	s.AddNode("lb").ID = TestID(1)
+	s.AddNode("lb").ID = FixtureID(1)
 	for i := range members {
 		s.SetRates(s.AddNode(fmt.Sprint("www", i+1), "web").Name, 20, 0)
 	}
@@ -240,7 +240,7 @@ func (s *SimCluster) Advance(seconds int) *SimCluster {
 				n.Heard = s.Now
 			}
 		}
-		s.Snapshot = node.NewSnapshot(node.Parts{Taken: s.Now, Self: TestID(1), Nodes: s.Nodes, Physicals: s.Physicals, Farms: s.farms, HighWater: 8, Live: s.live})
+		s.Snapshot = node.NewSnapshot(node.Parts{Taken: s.Now, Self: FixtureID(1), Nodes: s.Nodes, Physicals: s.Physicals, Farms: s.farms, HighWater: 8, Live: s.live})
 		if s.routing {
 			s.recordRequests()
 		}

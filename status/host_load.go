@@ -167,8 +167,7 @@ func (cs *clusterStatus) fillHost(h *Host, id node.ID) {
 	h.OtherWorkKind, h.OtherWorkUnit = w.Kind, human.Printable(w.Unit)
 }
 
-// CPUShare returns the share of the CPUs in use. Without a mean, as from an older agent, it is the
-// value of the last beat.
+// CPUShare returns the share of the CPUs in use. Without a mean, it is the value of the last beat.
 func (h *Host) CPUShare() float64 { return *cmp.Or(h.CPUUsed, new(1-h.CPUIdle)) }
 
 // LoadPoints returns the last 15 minutes of the node with the given Row.ID. h may be nil.

@@ -30,7 +30,7 @@ func TestKeyUsageCountsUnlistedNodes(t *testing.T) {
 	silent.Heard = status.Now.Add(-time.Minute)
 	others.Add(silent, silent.Services, status.Now)
 	s := node.NewSnapshot(node.Parts{
-		Taken: status.Now, Self: status.TestID(1), Live: node.NewLiveSet(), Others: others,
+		Taken: status.Now, Self: status.FixtureID(1), Live: node.NewLiveSet(), Others: others,
 		Nodes: []*node.Node{status.WithKeys(status.HealthyNode(1, "www1"), 2, 1, 2), status.WithKeys(status.HealthyNode(2, "www2", "web"), 1, 1), status.WithKeys(status.HealthyNode(3, "www3"), 2, 1, 2)},
 	})
 	info := status.Info{Routes: []status.Route{{Name: "/", Farm: "web"}}, Keys: &status.Keys{Mode: "enforce", Sealing: 2, Held: status.Fingerprints(1, 2)}}

@@ -206,7 +206,7 @@ func TestKeyAndFindingMetrics(t *testing.T) {
 	s, info := KeyRotationCluster()
 	text := Scrape(t, newMetrics(func() (*node.Snapshot, Info) { return s, info }, FixedNow))
 	for _, want := range []string{
-		`backhand_node_key{id="` + TestID(1).String() + `",node="balancer"} 2`, `backhand_node_key{id="` + TestID(3).String() + `",node="www2"} 1`,
+		`backhand_node_key{id="` + FixtureID(1).String() + `",node="balancer"} 2`, `backhand_node_key{id="` + FixtureID(3).String() + `",node="www2"} 1`,
 		"backhand_nodes_unsealed 0", "backhand_nodes_other_key 2", "backhand_nodes_lacking_key 1", "backhand_unauthenticated 0",
 		`backhand_finding{kind="outage"} 1`, `backhand_finding{kind="igmp"} 0`,
 	} {
@@ -214,7 +214,7 @@ func TestKeyAndFindingMetrics(t *testing.T) {
 			t.Errorf("the metrics lack %s", want)
 		}
 	}
-	if strings.Contains(text, `node="old1"} 0`+"\n") && strings.Contains(text, `backhand_node_key{id="`+TestID(6).String()) {
+	if strings.Contains(text, `node="old1"} 0`+"\n") && strings.Contains(text, `backhand_node_key{id="`+FixtureID(6).String()) {
 		t.Error("an untrusted node has a key metric")
 	}
 	text = Scrape(t, newMetrics(func() (*node.Snapshot, Info) { return SampleCluster(), SampleInfo() }, FixedNow))
@@ -269,7 +269,7 @@ func TestCutOff(t *testing.T) {
 		n := HealthyNode(9, "x", "web")
 		others.Add(n, n.Services, Now)
 	}
-	s := node.NewSnapshot(node.Parts{Taken: Now, Self: TestID(1), Live: node.NewLiveSet(), Others: others, Nodes: all(0)})
+	s := node.NewSnapshot(node.Parts{Taken: Now, Self: FixtureID(1), Live: node.NewLiveSet(), Others: others, Nodes: all(0)})
 	if got := CutOff(s, nil, keys("enforce", 1, 1), Now); got != "www2, www3 and 1,000 more" {
 		t.Errorf("with unlisted nodes: got %q, want them counted", got)
 	}

@@ -60,10 +60,10 @@ func TestForgedNodesDoNotDisplaceMetrics(t *testing.T) {
 	s := clusterWithForged(leavingNodes(2000, "forged")...)
 	text := Scrape(t, newMetrics(func() (*node.Snapshot, Info) { return s, SampleInfo() }, FixedNow))
 	for _, series := range []string{
-		`backhand_beat_lateness_seconds{id="` + TestID(1).String() + `",node="balancer"} 0.002`,
-		`backhand_peer_age_seconds{id="` + TestID(3).String() + `",node="www2"} 0.5`,
-		`backhand_member_up{farm="web",id="` + TestID(3).String() + `",member="www2"} 0`,
-		`backhand_member_up{farm="web",id="` + TestID(4).String() + `",member="www3"} 1`,
+		`backhand_beat_lateness_seconds{id="` + FixtureID(1).String() + `",node="balancer"} 0.002`,
+		`backhand_peer_age_seconds{id="` + FixtureID(3).String() + `",node="www2"} 0.5`,
+		`backhand_member_up{farm="web",id="` + FixtureID(3).String() + `",member="www2"} 0`,
+		`backhand_member_up{farm="web",id="` + FixtureID(4).String() + `",member="www3"} 1`,
 		`backhand_member_up{farm="reports",id="",member="app01"} 1`,
 		`backhand_nodes{state="leaving"} 2000`,
 		fmt.Sprintf("backhand_series_omitted %d", 2*(2004-maxMemberSeries)),

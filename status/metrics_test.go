@@ -86,7 +86,7 @@ func TestScrapeIncludesProcessMetrics(t *testing.T) {
 func TestMetricsFollowSnapshot(t *testing.T) {
 	nodes := []*node.Node{HealthyNode(1, "balancer"), HealthyNode(2, "www1", "web")}
 	m := newMetrics(func() (*node.Snapshot, Info) { return Snapshot(node.NewLiveSet(), nodes), SampleInfo() }, FixedNow)
-	if !strings.Contains(Scrape(t, m), `backhand_peer_age_seconds{id="`+TestID(2).String()+`",node="www1"} 0.5`) {
+	if !strings.Contains(Scrape(t, m), `backhand_peer_age_seconds{id="`+FixtureID(2).String()+`",node="www1"} 0.5`) {
 		t.Error("the metrics lack the age of www1")
 	}
 	nodes = nodes[:1]

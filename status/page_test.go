@@ -121,7 +121,7 @@ func injectionView() status.View {
 	app.Labels, app.Stats = n.Labels, n.Services[0].Pushed
 	app.Forwards = node.Forwards{Off: node.Forward{Farm: status.InjectionName()}, Down: node.Forward{URL: &url.URL{Scheme: "http", Host: status.InjectionName(), Path: "/" + status.InjectionName()}}}
 	return status.NewView(node.NewSnapshot(node.Parts{
-		Taken: status.Now, Self: status.TestID(1), Nodes: []*node.Node{n}, Physicals: []node.Physical{app}, Live: node.NewLiveSet(),
+		Taken: status.Now, Self: status.FixtureID(1), Nodes: []*node.Node{n}, Physicals: []node.Physical{app}, Live: node.NewLiveSet(),
 		Farms: []node.FarmInfo{{Name: status.InjectionName(), Standing: app.Standing, Forwards: app.Forwards}},
 	}), info, status.Now)
 }

@@ -45,6 +45,8 @@ type Cause struct {
 	Subject string `json:"subject,omitempty"`
 	// AlertSince is when the problem became that of Alert, if that is known better than Since.
 	AlertSince time.Time `json:"alert_since,omitzero"`
+	// IsOfAllSites reports whether the alert is about all sites of Farm.
+	IsOfAllSites bool `json:"-"`
 	// Sites and Page are those of the farm's [PageProblem], if the alert is about one.
 	Sites []string `json:"sites,omitempty"`
 	Page  string   `json:"page,omitempty"`

@@ -123,7 +123,7 @@ func TestOffOrDownFarm(t *testing.T) {
 			others, www2 := new(node.Others), status.HealthyNode(3, "www2", "web") // counted but not listed
 			others.Add(www2, www2.Services, status.Now)
 			v := status.NewView(node.NewSnapshot(node.Parts{
-				Taken: status.Now, Self: status.TestID(1), Live: node.NewLiveSet(), Nodes: []*node.Node{status.HealthyNode(2, "www1", "web")}, Others: others,
+				Taken: status.Now, Self: status.FixtureID(1), Live: node.NewLiveSet(), Nodes: []*node.Node{status.HealthyNode(2, "www1", "web")}, Others: others,
 				Physicals: []node.Physical{status.Physical("web", "app01", "http://h/")}, Farms: []node.FarmInfo{{Name: "web", Standing: row.standing}},
 			}), status.Info{Routes: []status.Route{{Name: "/", Farm: "web"}}}, status.Now)
 			f, fit := v.Farms[0], row.standing.Fit()

@@ -59,7 +59,7 @@ func FarmsParts() node.Parts {
 	apps[6].Standing, apps[6].Updated = node.Standing{Off: true, Down: true, Out: true, Why: "scrapped"}, TimeAgo(50*time.Hour)
 	apps[7].Standing = node.Standing{Drain: true, Why: "update", Since: TimeAgo(10 * time.Minute)}
 	return node.Parts{
-		Taken: TimeAgo(100 * time.Millisecond), Self: TestID(1), Nodes: []*node.Node{HealthyNode(1, "balancer"), www1}, Physicals: apps, HighWater: 8,
+		Taken: TimeAgo(100 * time.Millisecond), Self: FixtureID(1), Nodes: []*node.Node{HealthyNode(1, "balancer"), www1}, Physicals: apps, HighWater: 8,
 		Live: node.NewLiveSet(),
 		Farms: []node.FarmInfo{
 			{Name: "batch", Standing: node.Standing{Off: true, Why: "end of the month", Since: TimeAgo(26 * time.Hour)}},
@@ -121,7 +121,7 @@ func TestPhysicalInSeveralFarmsCountsOnce(t *testing.T) {
 }
 
 func TestStatSeriesAreLimited(t *testing.T) {
-	p := node.Parts{Taken: Now, Self: TestID(1), Live: node.NewLiveSet()}
+	p := node.Parts{Taken: Now, Self: FixtureID(1), Live: node.NewLiveSet()}
 	for n := range 200 { // these names sort before all others
 		peer := HealthyNode(0, fmt.Sprintf("!%d", n), "web")
 		peer.ID, peer.Addr = node.ID{0: 0xff, 1: byte(n)}, leavingNodes(n + 1)[n].Addr

@@ -201,7 +201,7 @@ func DrawCluster(t *rapid.T) *node.Snapshot {
 		physicals = append(physicals, p)
 	}
 	s := node.NewSnapshot(node.Parts{
-		Taken: Now.Add(-100 * time.Millisecond), Self: TestID(1), Nodes: nodes, Physicals: physicals, HighWater: 8, Live: node.NewLiveSet(),
+		Taken: Now.Add(-100 * time.Millisecond), Self: FixtureID(1), Nodes: nodes, Physicals: physicals, HighWater: 8, Live: node.NewLiveSet(),
 		Farms: []node.FarmInfo{{Name: "a", Standing: drawAdminState(t)}},
 	})
 	for _, f := range s.Farms {

@@ -7,6 +7,5 @@
 // Each TOML table has one source file, named after it, with its struct, parser and checks; load.go
 // calls them in order. A new setting needs a field and a parser line there, and a line in
 // contrib/docs/reference/configuration.md, which a test compares with the settings and their
-// defaults. The other files hold shared helpers. Package internal/document handles syntax and line
-// numbers.
+// defaults. The other files hold shared helpers. Package document handles syntax and line numbers.
 package config

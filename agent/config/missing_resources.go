@@ -18,6 +18,8 @@ type Absent struct {
 	Listen string `json:"Listen"`
 	// Certificate reports whether the resource is a certificate.
 	Certificate bool `json:"Certificate"`
+	// ErrorPage reports whether the resource is a file of error_pages.
+	ErrorPage bool `json:"ErrorPage,omitempty"`
 	// Closes describes what is disabled while a secret or CA file is missing, and is otherwise "".
 	Closes string `json:"Closes"`
 	file   string // path of that file

@@ -101,7 +101,7 @@ func (p *parser) loadErrorPage(line int, key, file string) *errorpage.Page {
 		page, err = proxy.NewErrorPage(file, content)
 	}
 	if err != nil {
-		p.reportAbsent(line, Absent{What: "error_pages " + file},
+		p.reportAbsent(line, Absent{What: "error_pages " + file, ErrorPage: true},
 			"%s %q is unusable: %v: correct the file, its path or its permissions", key, file, err)
 	}
 	if p.errorPages == nil {

@@ -15,9 +15,9 @@ type Command struct {
 
 	// ForReboot makes a drain of the local node wait for its turn, and end after the next boot.
 	ForReboot bool `json:"for_reboot,omitempty"`
-	// OnlyIfSole restricts Force to farms that have no other member. Agents before 1.4 ignore it.
+	// OnlyIfSole restricts Force to farms that have no other member.
 	OnlyIfSole bool `json:"only_if_sole,omitempty"`
-	// DNS asks for [NodeStatus.DNSWait] instead of the requests. Agents before 1.5 ignore it.
+	// DNS asks for [NodeStatus.DNSWait] instead of the requests.
 	DNS bool `json:"dns,omitempty"`
 }
 
@@ -36,7 +36,7 @@ type NodeStatus struct {
 	Connections bool `json:"connections,omitempty"`
 
 	Unhealthy string  `json:"unhealthy"`        // why one of its origins is down, or ""
-	Interval  float64 `json:"interval_seconds"` // between health checks; 0 from older agents
+	Interval  float64 `json:"interval_seconds"` // between health checks
 
 	// Clients is the rate of requests per second that the node has received directly from clients
 	// during its last beat interval. HadClients reports whether it had any in the last 10 s.

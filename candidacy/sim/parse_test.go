@@ -137,30 +137,24 @@ name = "both"
 	if !errors.As(err, &m) {
 		t.Fatalf("got %v, want *document.Errors", err)
 	}
-	want := `bad.toml:3: measure: is 45, want a duration from 1ms to 24h0m0s, quoted and with a unit
-bad.toml:6: members: slots: is four, want an integer from 1 to 100000
-bad.toml:7: members: slow 1: count: is 11, want an integer from 1 to 10
-bad.toml:9: work: kind: is "normal", want one of exponential, pareto, constant, recorded
-bad.toml:15: fronts: count: remove it: with are_members, every member is a load balancer
-bad.toml:10: arrivals: set only one of load, rate, rates and trace
-bad.toml:17: gossip: interval: is "1", want a duration from 10ms to 1h0m0s, quoted and with a unit
-bad.toml:18: gossip: loss: is 2, want a number from 0 to 0.99
-bad.toml:21: failure 1: factor: remove it: it applies only to kind = "slow"
-bad.toml:23: policy 1: chain: step 2: unknown function "byLod"`
+	want := `bad.toml:2: unknown setting sedes: did you mean seeds?
+bad.toml:3: measure is 45 without a unit: use "45s" for seconds
+bad.toml:6: members.slots is a string: use a whole number from 1 to 100000, without quotes
+bad.toml:7: members.slow.count is 11: use a number from 1 to 10
+bad.toml:9: work.kind is "normal": use "exponential", "pareto", "constant" or "recorded"
+bad.toml:10: arrivals has several of load, rate, rates and trace: set only one
+bad.toml:15: fronts.count conflicts with are_members, which makes every member a front: remove it
+bad.toml:17: gossip.interval is "1" without a unit: use "1s" for seconds
+bad.toml:18: gossip.loss is 2: use a number from 0 to 0.99
+bad.toml:21: failure.factor applies only to kind = "slow": remove it
+bad.toml:23: policy.chain is invalid: step 2: unknown function "byLod"
+bad.toml:25: policy.rival is "leastcon": use one of c3, heartbeat, jsq, leastconn
+bad.toml:26: a policy needs either chain or rival: set one of them`
 	got := err.Error()
 	for line := range strings.Lines(want) {
 		line = strings.TrimSpace(line)
 		if !strings.Contains(got, line) {
 			t.Errorf("error does not contain %q", line)
-		}
-	}
-	for _, more := range []string{
-		`bad.toml:25: policy 2: rival: is "leastcon", want one of c3, heartbeat, jsq, leastconn`,
-		`bad.toml:26: policy 3: set either chain or rival`,
-		`bad.toml:2: unknown setting "sedes": remove it; valid settings are antagonist, arrivals, delay`,
-	} {
-		if !strings.Contains(got, more) {
-			t.Errorf("error does not contain %q", more)
 		}
 	}
 	if len(*m) != 13 {
@@ -174,23 +168,23 @@ func TestParseErrorMessages(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, c := range []struct{ name, text, want string }{
-		{"syntax error has a line number", "members.count = 3\n[[policy]\n", "x.toml: line 3: invalid TOML"},
+		{"syntax error has a line number", "members.count = 3\n[[policy]\n", "x.toml:2: invalid TOML"},
 		{"no policy", "members.count = 3", "no policy is defined"},
-		{"no members", "[[policy]]\nrival = 'jsq'", "members: count: is missing"},
-		{"duplicate policy name", good + "[[policy]]\nrival = 'jsq'", `policy 2: name: duplicate name "jsq"`},
-		{"empty chain", "members.count = 3\n[[policy]]\nchain = []", "policy 1: chain: is empty"},
-		{"impossible variation", "work = {kind = 'pareto', alpha = 5, cv = 9}\n" + good, "work: cv: is 9, want less than"},
-		{"missing recording file", "work = {kind = 'recorded', file = 'x'}\n" + good, "work: file: there are no files here"},
-		{"recording without a file name", "work = {kind = 'recorded'}\n" + good, "work: file: want a file name"},
+		{"no members", "[[policy]]\nrival = 'jsq'", "members.count is missing"},
+		{"duplicate policy name", good + "[[policy]]\nrival = 'jsq'", `x.toml:4: policy.name "jsq" is used twice`},
+		{"empty chain", "members.count = 3\n[[policy]]\nchain = []", "x.toml:3: policy.chain is empty"},
+		{"impossible variation", "work = {kind = 'pareto', alpha = 5, cv = 9}\n" + good, "work.cv is 9: use less than"},
+		{"missing recording file", "work = {kind = 'recorded', file = 'x'}\n" + good, "work.file cannot be read: there are no files here"},
+		{"recording without a file name", "work = {kind = 'recorded'}\n" + good, "work.file is missing: name a file"},
 		{"too many requests", "measure = '20h'\n[arrivals]\nrate = 1e7\n[members]\ncount = 3\n[[policy]]\nrival = 'jsq'", "a case would have"},
 		{"too long", "measure = '20h'\nwarm_up = '20h'\n" + good, "warm_up and measure add up to 40h0m0s"},
-		{"more failing members than members", good + "[[failure]]\nkind = 'silent'\nmembers = 4", "failure 1: members: is 4"},
-		{"a failure without a kind", good + "[[failure]]\nat = '1s'", "x.toml:4: failure 1: kind: is missing"},
-		{"multi-line value is reported at its first line", "seeds = [\r\n1,\r\n-2,\r\n]\r\n" + good, "x.toml:1: seeds: is -2"},
-		{"key inside a string is not matched", "title = '''\ndelay = 1\n'''\ndelay = 2\n" + good, "x.toml:4: delay: is 2"},
-		{"number instead of a table", "work = 3\n" + good, "work: want a table"},
-		{"numbers instead of tables", "failure = [3]\n" + good, "failure: want tables"},
-		{"no values", "seeds = []\n" + good, "seeds: has 0 values"},
+		{"more failing members than members", good + "[[failure]]\nkind = 'silent'\nmembers = 4", "x.toml:6: failure.members is 4"},
+		{"a failure without a kind", good + "[[failure]]\nat = '1s'", "x.toml:4: failure.kind is missing"},
+		{"an element is reported at its own line", "seeds = [\r\n1,\r\n-2,\r\n]\r\n" + good, "x.toml:3: seeds is -2"},
+		{"key inside a string is not matched", "title = '''\ndelay = 1\n'''\ndelay = 2\n" + good, "x.toml:4: delay is 2 without a unit"},
+		{"number instead of a table", "work = 3\n" + good, "work is a number: use a table"},
+		{"numbers instead of tables", "failure = [3]\n" + good, "failure: element 1 is a number: use a table"},
+		{"no values", "seeds = []\n" + good, "seeds has 0 values"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			_, err := Parse("x.toml", c.text, noFiles)
@@ -206,8 +200,8 @@ func TestRecordings(t *testing.T) {
 		{"not a number", "arrivals.trace", "1\nsoon\n", `x:2: "soon" is not a number`},
 		{"too many values", "arrivals.trace", "1 2 3\n", "x:1: found 3 values"},
 		{"not in order", "arrivals.trace", "2\n1\n", "x:2: the request is earlier than the previous one"},
-		{"nothing", "arrivals.trace", "# nothing\n", "the file contains no requests"},
-		{"only zeros", "arrivals.rates", "0\n0\n", "the file contains no requests"},
+		{"nothing", "arrivals.trace", "# nothing\n", "arrivals.trace contains no requests"},
+		{"only zeros", "arrivals.rates", "0\n0\n", "arrivals.rates contains no requests"},
 		{"negative rate", "arrivals.rates", "-1\n", `x:1: "-1" is not a number from 0`},
 		{"NaN", "arrivals.rates", "NaN\n", `x:1: "NaN" is not a number`},
 	} {
@@ -265,7 +259,7 @@ func TestParseToleratesFileFormatVariations(t *testing.T) {
 	if _, err := parse(proper, "1,5"); !strings.Contains(fmt.Sprint(err), `t:1: "1,5" is ambiguous`) {
 		t.Errorf("decimal comma: got %v, want an error that calls it ambiguous", err)
 	}
-	if _, err := parse(proper, "0.5 n/a"); fmt.Sprint(err) != `f:4: arrivals: trace: t:1: "n/a" is not a number from 0 to 1e9` {
+	if _, err := parse(proper, "0.5 n/a"); fmt.Sprint(err) != `f:4: arrivals.trace is invalid: t:1: "n/a" is not a number from 0 to 1e9` {
 		t.Errorf("invalid first line: got %v, want exactly one error", err)
 	}
 	if s, err := parse(proper, "0.5;10\n#DIV/0!;10"); err != nil || !strings.Contains(fmt.Sprint(s.Warnings), "t:2: #DIV/0! is read as a comment") {

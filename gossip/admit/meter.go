@@ -276,7 +276,7 @@ func (m *Meter) WorkLoad(now time.Time) node.Load {
 	return node.Load{InFlight: m.load(), Slots: m.slots, Mu: m.serviceRate()}
 }
 
-// Load is WorkLoad for balancers that have no separate health signal, such as older agents. While
+// Load is WorkLoad for chains without byError, which have no other health signal. While
 // the origin fails much more often than its farm, its errors of the last five seconds count as
 // requests, up to about twice its capacity.
 func (m *Meter) Load(now time.Time) node.Load {

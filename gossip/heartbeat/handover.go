@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// handoverHost is a host as passed to a new process. Other versions read it; keep the field names.
+// handoverHost is a host as passed to a new process. Other versions read it; keep the JSON keys.
 type handoverHost struct {
 	From netip.Addr    `json:"From"`
 	Last Message       `json:"Last"`

@@ -1,8 +1,8 @@
-// Package node describes cluster members, and measures and judges them. It does no I/O and imports
-// only the standard library, so every other package can use it.
+// Package node describes cluster members, and judges them. It does no I/O, so every other package
+// can use it.
 //
-// A [admit.Meter] measures the local web server, learns its capacity and limits it in an overload. [Live]
-// records this agent's requests to a member, and [NewSnapshot] compares the members of each farm.
+// [Live] records this agent's requests to a member, and [NewSnapshot] compares the members of each
+// farm. Package admit measures the local web server, and limits it in an overload.
 //
 // # Terms
 //
@@ -60,33 +60,11 @@
 //     TestWorkloadsWithADefaultPage.
 //   - Demotion for errors and 4xx (outlier.go, rejection.go): half of a farm, with trial requests.
 //     TestWorkloadsWithOneBadMember.
-//   - Learned capacity (capacity.go, path_times.go): at least half of the median, and at most
+//   - Learned capacity (package admit): at least half of the median, and at most
 //     what full CPUs serve. TestFullCPUsBoundTheCapacity,
 //     TestWorkloadsWithLearnedCapacity.
 //   - Refuted capacity (farm_capacity.go, relative_time.go): counts as the median.
 //     TestGuaranteeGuessedCapacityYieldsToMeasurements.
-//   - Overload limit (overload.go, backlog_evidence.go, limiter.go, admission.go): doubles while
-//     that raises the throughput. TestLimitHoldsForHours.
-//   - Paths with their own workers (own_workers.go): one more place per quick response, and few
-//     beyond twice those in use. TestPathEarnsPlacesByKeepingItsSpeed.
-//   - Calls that only wait (idle_places.go): two more places than were open beside two timely
-//     pages. TestLongPollsHideNoCrawler.
-//   - Gates for supposed long polls (poll_gates.go): close only while pages are late, and widen
-//     with timely pages or without any. TestCrawlerOnAQuietPathIsNoLongPoll, TestGateOpensWithoutPages.
-//   - Waiting for orphans (orphans.go): ends with a response, or after two minutes.
-//     TestThrashingApplicationCatchesUp, TestWaitForOrphansEnds.
-//   - Turns in advance (early_admission.go): twice the limit; none beside a far lighter group.
-//     TestCheapPageTakesItsTurnInAdvance.
-//   - Order of the queue (fair_queue.go): only reorders; an eighth of the turns is free.
-//     TestVisitorsPassACrawler.
-//   - Costly searches last (fair_queue.go): only anonymous queries; a sixteenth of the time
-//     remains. TestCostlySearchesGoLast.
-//   - Newest page first (fair_queue.go): only page loads, and while four have waited 2 s.
-//     TestNewestNavigationGoesFirstInAStandingQueue.
-//   - Strangers (proxy/internal/detect/overload/history.go): only reorders; ends with the third request.
-//     TestNewVisitorsPassACrawlerWithManyAddresses.
-//   - Reload page (proxy/reputation.go, proxy/internal/message/reloadpage): once per navigation, and only
-//     in a queue. TestReloadPageInBrowsers.
 //   - Sessions leave a broken member (session_failures.go): only clients that have met a failure,
 //     unless it is demoted. TestRandomSessionFaults.
 //   - Sessions stay in a shared fault (doubted.go): 10 s. TestSessionsStayWhileChecksFailInTurn.
@@ -95,24 +73,7 @@
 //   - Stalled members (proxy/overdue.go): ends with a timely response.
 //     TestWorkloadsWithDeploysAndPauses.
 //
-// To judge a part of the overload limit, turn it off and count the model sites that miss their
-// bounds, with "go test ./gossip/node -overload.seeds 40". Some miss with every part on. Also
-// compare whole agents under a flood, because the model has only one meter and no HTTP.
-//
-// # The queue in an overload
-//
-// A request passes the queue only if it takes no turn from a lighter user of the server. A URL with
-// a query counts as another path than one without, so /?s=word is not the home page.
-//
-// Each queued request belongs to its network, to its kind and, if its address has not yet behaved
-// like a visitor, to the strangers. A kind has one host, method, type of request, use of
-// credentials and source of Referer. Strangers that repeat their URL, as browsers do after the
-// reload page, form a second group. If few do, the others are taken for a crawler, and those who
-// have returned go first.
-//
-// Paths decide only between requests whose groups rank equally, and only once a limit has passed
-// its experiment. So searches from the site's own form still precede a flood without a Referer. The
-// queue of a static server ignores paths.
+// Package admit lists the mechanisms for an overload.
 //
 // # A member's health
 //

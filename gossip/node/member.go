@@ -205,7 +205,7 @@ func (m *Member) Unfit() string {
 }
 
 // A deployment of one farm cannot drain the whole node. It announces the service as not ready, with
-// one of these reasons, so that older agents stop using it too.
+// one of these reasons.
 const (
 	ReasonDrained   = "drained by backhand deploy"   // it keeps its sticky sessions
 	ReasonWithdrawn = "withdrawn by backhand deploy" // it gets no requests

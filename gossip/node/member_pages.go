@@ -105,7 +105,7 @@ func (m *Member) judgePages(now time.Time) HealthState {
 }
 
 // failsChecksAlone reports whether another member passes pages that m fails. For one that requests
-// none, such as an older agent, this agent's clients decide.
+// none, this agent's clients decide.
 func (m *Member) failsChecksAlone(alive []*Member) bool {
 	own := &m.Live.assessed.pages
 	return own.checks.failed > 0 && slices.ContainsFunc(alive, func(o *Member) bool {

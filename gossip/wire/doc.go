@@ -152,8 +152,7 @@
 //	8  bitmap of the clients that have failed
 //
 // The last two lines are omitted from the end while they are 0. A record with an empty farm counts
-// maintenance pages, and has their route in place of the member. Releases up to 1.3 skip that
-// record and the two counts, and those up to 1.6 the bitmap of clients.
+// maintenance pages, and has their route in place of the member.
 //
 // Type 6 is the [backhand/gossip/node.LoadDetail] of each farm block of its part, in their order.
 // It is omitted from a part that a single farm fills.
@@ -293,8 +292,6 @@
 // Readers are strict about identity and trust (encryption, node ID, boot number, sequence number
 // and address), and about the lengths of the node and farm blocks, on which all offsets depend.
 //
-// The first released agents are strict about everything above: they drop a whole part for an
-// unknown state, one label too many, or any error in an extension that they know. While they are in
-// use, beats must respect all bounds, and new data goes into new extension types. If the datagrams
-// are full, it goes into an additional part, without farms if necessary, which those agents accept.
+// The previous release must be able to read each beat. So new data goes into new extension types,
+// and if the datagrams are full, into an additional part, without farms if necessary.
 package wire

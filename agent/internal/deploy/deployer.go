@@ -164,7 +164,7 @@ func New(opt Options) *Deployer {
 		opt: opt, wake: make(chan struct{}, 1), stopped: make(chan struct{}),
 		roster: rollout.NewRoster(peers), guard: farmguard.New(opt.Probe),
 	}
-	if saved.Step == rollout.Failed && d.nodeState() == node.Up { // undrained by an older agent
+	if saved.Step == rollout.Failed && d.nodeState() == node.Up { // undrained after this file was saved
 		saved.Step, saved.Verdict = rollout.Idle, rollout.NoVerdict
 	}
 	d.addDeployment("", saved.Record)

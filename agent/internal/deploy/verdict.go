@@ -93,7 +93,7 @@ func (d *Deployer) isBlamedByStatus(h *deployment) bool {
 	releases, self := d.guard.Releases(d.opt.Snapshot()), d.opt.Config().Node.Name
 	return slices.ContainsFunc(d.opt.Verdict().Causes, func(c status.Cause) bool {
 		own := slices.IndexFunc(releases, func(r status.Release) bool { return r.Farm == c.Farm && r.Member == self })
-		if c.Diagnosis != "release" || !c.Until.IsZero() || own < 0 || !slices.Contains(farms, c.Farm) {
+		if c.Diagnosis != status.DiagnosisRelease || !c.Until.IsZero() || own < 0 || !slices.Contains(farms, c.Farm) {
 			return false
 		}
 		return slices.ContainsFunc(releases, func(r status.Release) bool {

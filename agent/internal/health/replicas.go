@@ -219,7 +219,7 @@ func (m *monitoredMember) anyPasses(ctx context.Context, addrs []netip.Addr) boo
 	return passed.Load()
 }
 
-// savedReplicas passes the replicas of a physical to the new process in an upgrade. Its field names
+// savedReplicas passes the replicas of a physical to the new process in an upgrade. Its JSON keys
 // are part of the protocol.
 type savedReplicas struct {
 	Farm string         `json:"Farm"`

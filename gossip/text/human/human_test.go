@@ -17,19 +17,19 @@ func encodeUTF16(s string, order binary.AppendByteOrder) (out []byte) {
 	return out
 }
 
-func TestPlainText(t *testing.T) {
+func TestDecode(t *testing.T) {
 	const text = "a = ü\n😀\n"
 	for _, row := range []struct{ name, saved, want string }{
 		{"BOM is dropped", "\ufeff" + text, text},
 		{"BOM of a concatenated file is dropped", "\ufeffa\n\ufeffb", "a\nb"},
 		{"PowerShell's UTF-16 is decoded", string(encodeUTF16("\ufeff"+text, binary.LittleEndian)), text},
-		{"big-endian UTF-16 without a BOM is decoded", string(encodeUTF16(text, binary.BigEndian)), text},
-		{"UTF-32 is decoded", "\xff\xfe\x00\x00a\x00\x00\x00", "a"},
+		{"big-endian UTF-16 is decoded", string(encodeUTF16("\ufeff"+text, binary.BigEndian)), text},
+		{"UTF-16 without a BOM is unchanged", "a\x00b\x00", "a\x00b\x00"},
 		{"CR ends a line", "a\rb\r", "a\nb\n"},
 		{"CRLF that was converted twice ends one line", "a\r\r\nb", "a\nb"},
 		{"Ctrl-Z is dropped", "a\r\n\x1a", "a\r\n"},
 		{"Latin-1 is unchanged", "gr\xfcn", "gr\xfcn"},
-		{"incomplete UTF-16 is unchanged", "\xff\xfea\x00\x3d\xd8", "\xff\xfea\x00\x3d\xd8"},
+		{"incomplete UTF-16 is marked", "\xff\xfea\x00\x3d\xd8", "a\ufffd"},
 	} {
 		if got := string(Decode([]byte(row.saved))); got != row.want {
 			t.Errorf("%s: %q, want %q", row.name, got, row.want)

@@ -26,7 +26,7 @@ const (
 	maxRecord  = 4 * MaxBody
 )
 
-// savedCopy describes a record. The field names of savedCopy and Key are part of the format.
+// savedCopy describes a record. The JSON keys of savedCopy and Key are part of the format.
 type savedCopy struct {
 	Key       Key            `json:"Key"`
 	Local     netip.AddrPort `json:"Local"`

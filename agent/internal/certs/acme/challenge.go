@@ -23,7 +23,7 @@ func (m *Manager) Challenge(host, token string) string {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	// A peer without the wildcard, such as an older release, still orders a covered host.
+	// A peer without the wildcard in its configuration still orders a covered host.
 	r := m.records[host]
 	if (r != nil && r.expectsChallenge()) || (s.covered[host] && m.hasOrderingPeer(host)) || m.mayMissOrders(s) {
 		return token + "." + s.keys.thumbprint

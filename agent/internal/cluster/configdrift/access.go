@@ -41,7 +41,7 @@ func AccessDigests(cfg *config.Config) (list []node.AccessDigest) {
 }
 
 // AccessFindings reports, for each farm, the agents that accept clients under other access
-// rules than this one. Agents of older releases announce no rules and are not compared.
+// rules than this one.
 func AccessFindings(cfg *config.Config, s *node.Snapshot, now time.Time) (found []finding.Finding) {
 	farms := map[uint32]string{}
 	for farm := range cfg.Access.Digests {

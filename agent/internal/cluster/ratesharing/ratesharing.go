@@ -37,7 +37,7 @@ type Sharer struct {
 }
 
 // The counts of rate limits are a version 1 note of package farmstore with a single record, of a type
-// that package farmstore and released agents skip. A two-byte length and the proxy's note follow.
+// that package farmstore skips. A two-byte length and the proxy's note follow.
 var noteHeader = []byte{1, 48}
 
 // IsNote reports whether a gossip note holds counts.

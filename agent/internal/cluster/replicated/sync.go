@@ -27,7 +27,7 @@ const (
 )
 
 // A digest is encoded as a version 1 note of package farmstore with a single record, of a type that
-// package farmstore and released agents skip. Readers ignore trailing bytes.
+// package farmstore skips. Readers ignore trailing bytes.
 //
 //	1, 32, remaining length (2), Config.ID, digest (8)
 var noteHeader = []byte{1, 32}

@@ -44,7 +44,7 @@ type splitAnswer struct {
 	Empty    []string                  `json:"empty"`     // the farms without an available member
 	Entries  []replicated.Record       `json:"entries"`
 	Traffic  map[string][]node.Traffic `json:"traffic"`
-	Applied  map[string]route.Split    `json:"applied,omitempty"` // overrides in effect; not sent by 1.3
+	Applied  map[string]route.Split    `json:"applied,omitempty"` // overrides in effect
 }
 
 func (s *Overrides) answer(q splitQuery) (splitAnswer, error) {

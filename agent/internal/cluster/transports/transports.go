@@ -91,7 +91,7 @@ func (ts *Manager) allOpen() bool {
 	return !slices.ContainsFunc(ts.active, func(c activeTransport) bool { _, is := c.key.(failedTransportKey); return is })
 }
 
-// transportHandover is the state for the new process. Its field names are part of the protocol.
+// transportHandover is the state for the new process. Its JSON keys are part of the protocol.
 type transportHandover struct {
 	AllOpen bool                      `json:"AllOpen"` // if so, the new process must open all, too
 	Members map[string]netip.AddrPort `json:"Members"` // known to memberlist

@@ -144,7 +144,7 @@ func (g *Guard) judgeReleases(
 }
 
 // failsOnProbation reports whether m was just deployed, and fails where host works. That covers the
-// faults that begin after the verdict, and the hosts before 1.6, which have none.
+// faults that begin after the verdict.
 func (g *Guard) failsOnProbation(m, host *node.Member, now time.Time) bool {
 	if !g.isOnProbation(m, now) || failsHomePage(host, m) { // host needs a repair more
 		return false

@@ -70,16 +70,15 @@ func (s Step) IsInstalling() bool { return s >= Running && s <= Introducing }
 // for the step, three numbers, one byte that counts the acknowledgments, and one number for each.
 // Numbers have 8 bytes and are big-endian.
 //
-// An optional trailer follows, which release 1.3 ignores: a byte of flags, a byte that counts the
-// reports, the number HomePages.Failing, the reports, and optionally the two texts of Stall, each
-// after a byte with its length. Since 1.6, a byte that counts the deployments and their encodings
-// follow. Readers ignore any further bytes.
+// An optional trailer follows: a byte of flags, a byte that counts the reports, the number
+// HomePages.Failing, the reports, the two texts of Stall, each after a byte with its length, and a
+// byte that counts the deployments, with their encodings. Readers ignore any further bytes.
 type Beat struct {
 	// Deployment is the summary at the beginning, with only Step, Ticket, Token and Failure. See
 	// NewBeat and Beat.For.
 	Deployment
-	All  []Deployment // nil from agents before 1.6
-	Acks []uint64     // tokens of other nodes; at most MaxAcks
+	All  []Deployment
+	Acks []uint64 // tokens of other nodes; at most MaxAcks
 
 	WantsDrain bool // the token belongs to an inquiry
 	Rebooting  bool // the host is drained for a reboot, or has not returned from it

@@ -18,9 +18,8 @@ type Baseline struct {
 // Page is an entry of serve.check_pages that the new release must serve. Other versions read the
 // keys.
 type Page struct {
-	Farm string `json:"farm"`
-	Key  uint32 `json:"key"`
-	// Since 1.9:
+	Farm    string `json:"farm"`
+	Key     uint32 `json:"key"`
 	Past    int    `json:"past,omitempty"`     // a health.Past
 	StandIn string `json:"stand_in,omitempty"` // the target, if it comes from the sitemap
 }

@@ -42,10 +42,10 @@ const (
 	_           // until 1.10
 	flagHoldsTurn
 	flagHasOwnVersion
-	_              // until 1.10
-	_              // only in 1.7 and 1.8
-	flagServesMost // since 1.7
-	flagStandsIn   // since 1.8
+	_ // until 1.10
+	_ // reserved
+	flagServesMost
+	flagStandsIn
 )
 
 func bitIf(isSet bool, bit byte) byte {
@@ -129,7 +129,7 @@ func NewBeat(all []Deployment, wantsDrain bool) Beat {
 
 // Deployments returns the host's deployments, the most urgent first.
 func (b Beat) Deployments() []Deployment {
-	if b.All == nil && b.Deployment != (Deployment{}) { // from an older agent
+	if b.All == nil && b.Deployment != (Deployment{}) { // the encoding ends before the list
 		return []Deployment{b.Deployment}
 	}
 	return b.All

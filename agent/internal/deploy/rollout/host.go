@@ -50,7 +50,6 @@ type Record struct {
 	// BrokenPages is that of the last Bad judgment, until a release is Good or an operator accepts it.
 	BrokenPages []uint64 `json:"broken_pages,omitempty"`
 
-	// Since 1.8:
 	Pages       []Page `json:"pages,omitempty"`
 	ServedPages int    `json:"served_pages,omitempty"` // of serve.check_pages, by the new release
 	// InMaintenance lists the farms that may answer 503 after the program, as they did before it.
@@ -64,7 +63,6 @@ type Record struct {
 	// StandsIn says that the host would be Failed, but no other member is in service.
 	StandsIn bool `json:"stands_in,omitempty"`
 
-	// Since 1.9:
 	Locked    []string `json:"locked,omitempty"`     // the farms whose check asked for a password before the program
 	DeadPages int      `json:"dead_pages,omitempty"` // entries of serve.check_pages without a stand-in
 }

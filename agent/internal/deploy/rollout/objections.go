@@ -20,7 +20,7 @@ const (
 	BadRelease            // a member that was just deployed is unhealthy, or fails requests
 
 	// An agent without an objection tells a host whose origins are all down about its farms, if it
-	// has evidence. Release 1.4 ignores these values.
+	// has evidence.
 	FarmServes // some member serves requests, if only as a last resort
 	FarmDown   // none does
 )
@@ -45,7 +45,7 @@ func (h *Host) currentReports(v *View) (all []namedReport) {
 // findObjection describes the first report with one of the given objections.
 func (h *Host) findObjection(v *View, kinds ...Objection) Delay {
 	for _, r := range h.currentReports(v) {
-		// An agent before 1.6 also objects for the farms that are not being deployed.
+		// An objection may be meant for the deployment of another farm on this host.
 		if !slices.Contains(kinds, r.Objection) || int(r.Farm) >= len(v.AllFarms) ||
 			!slices.Contains(v.Farms, v.AllFarms[r.Farm]) {
 			continue

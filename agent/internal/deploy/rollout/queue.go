@@ -39,7 +39,8 @@ func (h *Host) advanceQueue(v *View) {
 	// LastMember may be due only to the hosts ahead, so it counts only at the head of the queue.
 	// So does Undecided, which can last for minutes.
 	undecided := cmp.Or(h.findBindingObjection(v, Undecided), h.findHeldTurn(v))
-	if cmp.Or(obstacle, undecided) == full && !h.findBindingObjection(v, BadRelease).IsSet() {
+	isUnopposed := full.IsSet() || (!obstacle.IsSet() && !undecided.IsSet()) // a full farm opposes nobody
+	if isUnopposed && !h.findBindingObjection(v, BadRelease).IsSet() {
 		h.unopposedAt = v.Now
 	}
 	isBehindHost := func(p Peer) bool { return p.Beat.Step == Waiting && !h.isBehind(&p) }

@@ -25,11 +25,11 @@ type Report struct {
 type Page struct {
 	Key      uint64     `json:"key"`
 	Class    node.Class `json:"class"`
-	Label    string     `json:"label"`              // such as "GET /orders/*"
-	Farm     string     `json:"farm,omitempty"`     // since 1.7
-	Site     uint64     `json:"site,omitempty"`     // what its host name has added to Key; since 1.8
-	Requests int        `json:"requests,omitempty"` // in the whole Period, to any release; since 1.8
-	Has500   bool       `json:"has_500,omitempty"`  // unlike other failures, that is never a blocked robot; since 1.8
+	Label    string     `json:"label"` // such as "GET /orders/*"
+	Farm     string     `json:"farm,omitempty"`
+	Site     uint64     `json:"site,omitempty"`     // what its host name has added to Key
+	Requests int        `json:"requests,omitempty"` // in the whole Period, to any release
+	Has500   bool       `json:"has_500,omitempty"`  // unlike other failures, that is never a blocked robot
 	History
 
 	Before Counts `json:"before,omitzero"` // on all members, before the program ran
@@ -41,7 +41,7 @@ type Page struct {
 // History is what an agent knew about a page when it began to count.
 type History struct {
 	Served     bool `json:"served,omitempty"`      // it has had a response
-	Succeeds   bool `json:"succeeds,omitempty"`    // its last responses were successes; since 1.7
+	Succeeds   bool `json:"succeeds,omitempty"`    // its last responses were successes
 	HasFailed  bool `json:"has_failed,omitempty"`  // it has failed recently
 	WasFailing bool `json:"was_failing,omitempty"` // it was failing; as of the program if Before is set
 }
@@ -53,7 +53,6 @@ type Counts struct {
 	Failed    int `json:"failed,omitempty"`   // with an error or a hang
 	Slow      int `json:"slow,omitempty"`     // took far longer than usual; also counted when they end
 
-	// Since 1.7:
 	Refused   int `json:"refused,omitempty"`    // of Rejected: with a 4xx that does not ask for a login
 	LoggedOut int `json:"logged_out,omitempty"` // of Rejected: a sticky session got 401 or 403
 	Pinned    int `json:"pinned,omitempty"`     // of all: with a sticky session; not in Page.Trial

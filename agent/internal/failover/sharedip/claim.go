@@ -20,7 +20,7 @@ const (
 	Leaving           // acquires nothing; keeps only the addresses that no other host wants
 )
 
-// Claim is a host's announcement about the shared addresses. Its field names are part of the
+// Claim is a host's announcement about the shared addresses. Its JSON keys are part of the
 // protocol; see [Report].
 type Claim struct {
 	ID    node.ID      `json:"ID"`
@@ -51,7 +51,7 @@ func (c Claim) holds(a netip.Addr) bool { return slices.Contains(c.Holds, a) }
 func (c Claim) wants(a netip.Addr) bool { return c.Will < Leaving && slices.Contains(c.Able, a) }
 
 // A claim is encoded as a version 1 note of package farmstore with a single record, of a kind that
-// package farmstore and released agents skip:
+// package farmstore skips:
 //
 //	1, 16, remaining length (2), readiness, peer count (2), number of addresses,
 //	and for each address: 1 if held or else 0, address (16)

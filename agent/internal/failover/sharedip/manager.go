@@ -221,7 +221,7 @@ func (m *Manager) monitorLinks() {
 		m.links.setLinks(m.Network.Links(contested, m.settings.Shared))
 	}
 	m.links.step(m.Network, m.round, slices.DeleteFunc(slices.Clone(m.view.Peers), func(p Claim) bool {
-		return !p.sharesWith(m.view.Self) || len(p.OwnAddrs) == 0 // older versions announce none
+		return !p.sharesWith(m.view.Self) || len(p.OwnAddrs) == 0 // without addresses, there is nothing to ask
 	}))
 }
 

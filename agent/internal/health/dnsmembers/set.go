@@ -17,7 +17,7 @@ import (
 )
 
 // Set holds the replicas of one physical. The zero value has none. It is not safe for concurrent
-// use. It is passed as JSON to the new process in an upgrade, so its field names must not change.
+// use. It is passed as JSON to the new process in an upgrade, so its JSON keys must not change.
 type Set struct {
 	Replicas []Replica `json:"Replicas"` // sorted by priority and address; the missing ones follow
 	// Family selects the addresses of a name for which NeedsFamily is true. While it is Undecided,

@@ -18,8 +18,8 @@ import (
 	"backhand/status"
 )
 
-// A note is a version 1 note of package farmstore with a single record, of a type that package farm and
-// released agents skip. After a two-byte length, the record is a report in JSON.
+// A note is a version 1 note of package farmstore with a single record, of a type that it skips.
+// After a two-byte length, the record is a report in JSON.
 var noteHeader = []byte{1, 80}
 
 const (

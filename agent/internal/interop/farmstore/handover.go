@@ -10,7 +10,7 @@ import (
 )
 
 // handoverState is passed as JSON to the new process during an upgrade. Other versions read it, so
-// its field names, and those of the types below, must not change.
+// its JSON keys, and those of the types below, must not change.
 type handoverState struct {
 	Entities []handoverEntity `json:"Entities"`
 	Members  []handoverMember `json:"Members"`

@@ -13,7 +13,7 @@ import (
 	"backhand/gossip/pace"
 )
 
-// portHandover describes a port to the new process. Its field names are part of the protocol.
+// portHandover describes a port to the new process. Its JSON keys are part of the protocol.
 type portHandover struct {
 	Table   string `json:"Table"`
 	Address string `json:"Address"`

@@ -11,7 +11,7 @@
 //     which never wait, so that a slow disk does not make a working host look dead.
 //   - A read returns the last saved text, whether or not it has reached the disk.
 //   - The directory stays locked during an upgrade.
-//   - Names, formats and permissions stay compatible with released agents, in both directions.
+//   - The files of any release open, and the previous release can open those of this one.
 //   - A [Dir] calls only parse functions while it holds its mutex, so callers may hold their locks.
 //
 // Packages farm and acme hand their state over in memory, and schedule their own calls of

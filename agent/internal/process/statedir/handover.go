@@ -10,7 +10,7 @@ import (
 )
 
 // stateHandover passes the state to the new process without using the disk. The boot number stays,
-// so peers see no restart. The field names are part of the protocol.
+// so peers see no restart. The JSON keys are part of the protocol.
 type stateHandover struct {
 	ID     string            `json:"ID"`
 	Boot   uint64            `json:"Boot"`

@@ -283,7 +283,7 @@ func (s *Store) Findings(now time.Time) (all []finding.Finding) {
 	return all
 }
 
-// Handover passes a store to the new process of an upgrade without using the disk. Its field names
+// Handover passes a store to the new process of an upgrade without using the disk. Its JSON keys
 // are part of the protocol.
 type Handover struct {
 	Text   string `json:"Text"`

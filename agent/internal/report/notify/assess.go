@@ -136,7 +136,7 @@ func findSite(v *status.View, c status.Cause) string {
 	switch {
 	case label == "", c.Alert == status.AlertMember:
 		return ""
-	case strings.Contains(c.Text, label):
+	case c.IsOfAllSites:
 		return label
 	}
 	return nameFailingSites(v, c)

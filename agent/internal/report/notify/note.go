@@ -8,8 +8,8 @@ import (
 	"golang.org/x/crypto/cryptobyte"
 )
 
-// A note is a version 1 note of package farmstore with a single record, of a type that package farm and
-// released agents skip. After a two-byte length, the record has these fields, and may grow:
+// A note is a version 1 note of package farmstore with a single record, of a type that it skips.
+// After a two-byte length, the record has these fields, and may grow:
 //
 //	intent (1 byte), sequence (4), flaps (1), reported keys, current keys
 //

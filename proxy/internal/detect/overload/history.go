@@ -12,7 +12,7 @@ import (
 // Reputation is how a client's address has behaved lately. Unlike a header, it cannot be copied.
 type Reputation uint8
 
-// The zero Reputation also applies if nothing is known, as in a hop from an agent of release 1.5.
+// The zero Reputation also applies if nothing is known.
 const (
 	Regular   Reputation = iota // it has sent several requests, or loaded a file after a page
 	Stranger                    // like each request of a crawler that keeps changing its address

@@ -10,9 +10,8 @@ import (
 )
 
 // HeaderTerms carries the route's limits as "<bytes>,<milliseconds> <signature>", because no route
-// applies behind a hop. It has its own signature, since older agents verify the hop without it.
-// They drop it, like all Backhand-* headers, and use their own limits. Flags may follow the
-// milliseconds, each after a comma and in this order: TermKeepLocation, TermExcuse404.
+// applies behind a hop. It has its own signature. Flags may follow the milliseconds, each after a
+// comma and in this order: TermKeepLocation, TermExcuse404.
 const HeaderTerms = "Backhand-Terms"
 
 // TermKeepLocation tells the member's agent not to rewrite URLs in response headers.
