@@ -443,7 +443,7 @@ address = "{listen}"
 		t.Fatal(err)
 	}
 	served(200)
-	// When a load balancer changes its address, the other agent must trust the new address as soon
+	// When a front changes its address, the other agent must trust the new address as soon
 	// as a beat announces it.
 	front.url = "http://127.0.0.3:" + portOfAddr(freePort(t))
 	front.writeConfig(text("www1", strings.TrimPrefix(front.url, "http://"),

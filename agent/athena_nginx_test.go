@@ -36,7 +36,7 @@ func spoofedHeaders(forwarded string) []string {
 	}
 }
 
-// outerProxyLab runs mod_athena's deployment model 2, in which the load balancer is behind
+// outerProxyLab runs mod_athena's deployment model 2, in which the front is behind
 // another proxy.
 type outerProxyLab struct {
 	*athenaLab
@@ -103,7 +103,7 @@ func (m *outerProxyLab) startHAProxy(t *testing.T) {
 	m.waitUntilUp(t)
 }
 
-// waitUntilUp waits until the proxy in front of the load balancer responds.
+// waitUntilUp waits until the proxy in front of the front responds.
 func (m *outerProxyLab) waitUntilUp(t *testing.T) {
 	t.Helper()
 	lab.Eventually(t, 10*time.Second, func() error {

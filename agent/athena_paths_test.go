@@ -11,7 +11,7 @@ import (
 	"backhand/agent/internal/process/listeners"
 )
 
-// proxyAllConfig configures a load balancer that proxies every request.
+// proxyAllConfig configures a front that proxies every request.
 const proxyAllConfig = `[[farm]]
 name = "web"
 member = [ { name = "app01", url = %q } ]
@@ -50,7 +50,7 @@ func TestAthena03NothingUnderThePathIsProxied(t *testing.T) {
 		{"an unknown method", "BREW /ath/balance?web", 405},
 		{"a WebDAV method", "PUT /ath/update/phys", 405},
 		{"the default path when another is configured", "GET /athena/balance?web", 404},
-		{"a page of the load balancer", "GET /index.html", 404},
+		{"a page of the front", "GET /index.html", 404},
 		{"an absolute URL of another host", "GET http://" + front + "/ath/balance?web", 200},
 	} {
 		t.Run(row.name, func(t *testing.T) {

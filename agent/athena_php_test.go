@@ -104,7 +104,7 @@ func (m *reportsLab) queueJobs(h *lab.Host, name string, n int) {
 	}
 }
 
-// servedBy sends a request through the load balancer and returns the name of the server that
+// servedBy sends a request through the front and returns the name of the server that
 // responded.
 func (m *reportsLab) servedBy() string {
 	m.t.Helper()

@@ -28,7 +28,7 @@ import (
 	"backhand/status"
 )
 
-// acmeComponent obtains certificates from a CA and shares them with the other load balancers.
+// acmeComponent obtains certificates from a CA and shares them with the other fronts.
 type acmeComponent struct {
 	component.Base
 	agent   *Agent
@@ -210,15 +210,15 @@ func (c *acmeComponent) AddStatus(info *status.Info, now time.Time) {
 	switch {
 	case !c.agent.ordersCertificates(cfg) || (c.manager.SharingEnabled() && c.agent.channel.Enabled()) || len(c.acmePeers()) == 0:
 	case cfg.ACME.Secret == nil && len(cfg.ACME.DNS.Names) == len(cfg.ACME.Names):
-		problems = append(problems, newFinding(finding.Certificate, "each load balancer orders its own "+
+		problems = append(problems, newFinding(finding.Certificate, "each front orders its own "+
 			"certificates, which Let's Encrypt allows for at most 5",
-			"give all load balancers the same acme.secret"))
+			"give all fronts the same acme.secret"))
 	case cfg.ACME.Secret == nil:
-		problems = append(problems, newFinding(finding.Certificate, "other load balancers also order "+
+		problems = append(problems, newFinding(finding.Certificate, "other fronts also order "+
 			"certificates, and an order fails if the CA's challenge reaches one of them",
-			"give all load balancers the same acme.secret"))
+			"give all fronts the same acme.secret"))
 	default:
-		problems = append(problems, newFinding(finding.Certificate, "each load balancer orders its own "+
+		problems = append(problems, newFinding(finding.Certificate, "each front orders its own "+
 			"certificates, which Let's Encrypt allows for at most 5",
 			`set gossip.keys with key_mode = "enforce", so that they can share certificates`))
 	}

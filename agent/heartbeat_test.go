@@ -345,7 +345,7 @@ send = %q
 	f.waitForReplyPrefix("200% up")
 }
 
-// A load balancer that discovers members only through Apache heartbeats must wait for a heartbeat
+// A front that discovers members only through Apache heartbeats must wait for a heartbeat
 // at startup, so that its first request succeeds.
 func TestStartupWaitsForApacheHeartbeats(t *testing.T) {
 	t.Parallel()

@@ -17,7 +17,7 @@ import (
 	"backhand/gossip/wire"
 )
 
-// keyCluster is a load balancer and two members, each with its own key file. Requests flow through
+// keyCluster is a front and two members, each with its own key file. Requests flow through
 // it continuously, and a watcher checks that all agents keep seeing each other.
 type keyCluster struct {
 	*simCluster
@@ -135,8 +135,8 @@ func (c *keyCluster) wantMetric(i int, line string) {
 	})
 }
 
-// sendHopRequest sends a request with the given headers to a member, from the load balancer's
-// address, as if the load balancer had forwarded it. It returns the status and, if the request is
+// sendHopRequest sends a request with the given headers to a member, from the front's
+// address, as if the front had forwarded it. It returns the status and, if the request is
 // rejected, the reason.
 func (c *keyCluster) sendHopRequest(headers ...string) (int, string) {
 	c.t.Helper()
@@ -173,7 +173,7 @@ func TestKeyRotation(t *testing.T) {
 // rollOut gives the cluster its first key.
 func (c *keyCluster) rollOut(one wire.Key) {
 	all := []int{0, 1, 2}
-	c.logf("without keys, any client at the load balancer's address is trusted")
+	c.logf("without keys, any client at the front's address is trusted")
 	c.waitForKeySummary("nobody has keys", all...)
 	if status, _ := c.sendHopRequest(); status != http.StatusOK {
 		c.t.Errorf("an unsigned hop got %d, want 200", status)

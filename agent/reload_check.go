@@ -32,7 +32,7 @@ func (a *Agent) cutOffWarnings(ctx context.Context, cfg *config.Config) []string
 	}
 	for _, farm := range a.findEmptiedFarms(cfg) {
 		warnings = append(warnings, fmt.Sprintf("this host would leave the farm %s, whose last available member it is: "+
-			"restore its [[serve]], or first start another member or remove the load balancers' routes", farm))
+			"restore its [[serve]], or first start another member or remove the fronts' routes", farm))
 	}
 	warnings = append(warnings, filecheck.DescribeHiddenRoutes(old, cfg)...)
 	if route, setting := cfg.FindLockout(old); route != "" {

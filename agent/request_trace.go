@@ -72,7 +72,7 @@ func (a *Agent) serveTrace(w http.ResponseWriter, r *http.Request) {
 func describeOutcome(o *proxy.Outcome) control.CheckResult {
 	parts := []string{"no route"}
 	if o.Hop {
-		parts[0] = "forwarded by another load balancer"
+		parts[0] = "forwarded by another front"
 	} else if o.Route != "" {
 		parts[0] = "route " + o.Route
 	}

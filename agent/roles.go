@@ -11,7 +11,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// A host can be both a load balancer and a web server. An operator's drain takes out both roles,
+// A host can be both a front and a web server. An operator's drain takes out both roles,
 // and a deployment only the web server. Beats announce the state of the web server.
 
 // balancesDuringDeployment reports whether the host should keep its clients although it is

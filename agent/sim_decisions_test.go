@@ -18,7 +18,7 @@ import (
 	"backhand/gossip/finding"
 )
 
-// simulateShop runs a test with two load balancers for the farms of addShop.
+// simulateShop runs a test with two fronts for the farms of addShop.
 func simulateShop(t *testing.T, test func(s *simSite, blue []*simHost)) {
 	simulate(t, 1, func(c *simCluster) {
 		blue, settings := c.addShop()
@@ -26,7 +26,7 @@ func simulateShop(t *testing.T, test func(s *simSite, blue []*simHost)) {
 	})
 }
 
-// wantOnly requires that one server or farm gets all requests for a path from the load balancers.
+// wantOnly requires that one server or farm gets all requests for a path from the fronts.
 func (s *simSite) wantOnly(server, path string, fronts ...*simHost) {
 	s.t.Helper()
 	for _, front := range fronts {
@@ -90,7 +90,7 @@ func TestSplitSurvivesRouteEdits(t *testing.T) {
 	})
 }
 
-// The only load balancer that knows both names of the route misses the command.
+// The only front that knows both names of the route misses the command.
 func TestSplitReachesTheNewNameAfterAPartition(t *testing.T) {
 	simulateShop(t, func(s *simSite, _ []*simHost) {
 		lb1, lb2 := s.fronts[0], s.fronts[1]

@@ -490,7 +490,7 @@ func TestPartitionStopsDeploymentsUntilItHeals(t *testing.T) {
 	})
 }
 
-// The download bypasses the load balancer, as if it came through one of another vendor.
+// The download bypasses the front, as if it came through one of another vendor.
 //
 //ci:slow
 func TestDeployAndDrainWaitForTheSameDownload(t *testing.T) {

@@ -43,7 +43,7 @@ func TestDiagnosticsFindWhyRequestsWouldFail(t *testing.T) {
 					c.errorf("%+v, want %s", all, tt.want)
 				}
 				if m := front.agent.Snapshot().Farm("web").Members[0]; m.Weight() != 0.25 || m.Node.Release != "v1.2.3" {
-					c.errorf("the load balancer sees weight %v and version %q, want 0.25 and v1.2.3", m.Weight(), m.Node.Release)
+					c.errorf("the front sees weight %v and version %q, want 0.25 and v1.2.3", m.Weight(), m.Node.Release)
 				}
 			})
 		})

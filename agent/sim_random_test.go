@@ -175,7 +175,7 @@ func (r *randomCluster) setServer() {
 	})
 }
 
-// editRoutes gives all load balancers a new file, and reloads the running ones in turn.
+// editRoutes gives all fronts a new file, and reloads the running ones in turn.
 func (r *randomCluster) editRoutes() {
 	r.edits++
 	r.layout.frontSettings = withShopHost(r.layout.frontSettings, fmt.Sprintf("shop%d.example", r.edits))

@@ -11,7 +11,7 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// A member replies to the beats of load balancers that it does not list as peers. The simulated
+// A member replies to the beats of fronts that it does not list as peers. The simulated
 // network does not model those replies.
 func TestUnlistedFrontBecomesReady(t *testing.T) {
 	lab.Long(t)

@@ -37,7 +37,7 @@ func TestDeploymentTakesOutOnlyTheWebServer(t *testing.T) {
 			d := s.deploy(h, r, control.Deployment{Grace: time.Second, HealthTimeout: 5 * time.Second})
 			s.waitFor(time.Minute, "the end of deploy", func() bool { return !h.attractsClients() || d.ended.Load() })
 			if !h.attractsClients() || s.failures.Load() > 0 {
-				t.Fatalf("the load balancer fails in the step %v", h.step())
+				t.Fatalf("the front fails in the step %v", h.step())
 			}
 		}
 		s.must(h.command("drain", h))
@@ -49,7 +49,7 @@ func TestDeploymentTakesOutOnlyTheWebServer(t *testing.T) {
 	})
 }
 
-// Another vendor's load balancer may rely on the readiness of such a host.
+// Another vendor's front may rely on the readiness of such a host.
 //
 //ci:slow
 func TestDeploymentFailsReadinessOfAHostThatCannotForward(t *testing.T) {

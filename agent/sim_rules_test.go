@@ -20,7 +20,7 @@ const (
 	// passiveDetectionTime if no health check shows it.
 	detectionTime        = 5 * time.Second
 	passiveDetectionTime = 15 * time.Second
-	// replicationTime is how long a decision may take to reach a load balancer after a fault.
+	// replicationTime is how long a decision may take to reach a front after a fault.
 	replicationTime = 45 * time.Second
 )
 
@@ -29,7 +29,7 @@ const (
 type simRules struct {
 	*simSite
 	bannedVisitor *simClient
-	operator      *simHost // the load balancer on which decisions are made
+	operator      *simHost // the front on which decisions are made
 
 	mu        sync.Mutex
 	states    map[*simHost]*hostState
@@ -50,7 +50,7 @@ type hostState struct {
 	failed  bool      // its deployment was interrupted, so it may wait for an operator
 	goodAt  time.Time // when its application last worked
 
-	// For a load balancer:
+	// For a front:
 	servedAt    time.Time              // of the last successful response
 	reachableAt map[*simHost]time.Time // when it could last reach each host
 	unusableAt  map[*simHost]time.Time // when each member last could not have served it
@@ -79,7 +79,7 @@ func watchSite(s *simSite) *simRules {
 
 func (r *simRules) state(h *simHost) *hostState { return r.states[h] }
 
-// watchHost adds a host that has just started, and sends clients to it if it is a load balancer.
+// watchHost adds a host that has just started, and sends clients to it if it is a front.
 func (r *simRules) watchHost(h *simHost) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -158,7 +158,7 @@ func (r *simRules) checkOutages() {
 	}
 }
 
-// checkNotLastMember requires that each load balancer that h was serving has another member.
+// checkNotLastMember requires that each front that h was serving has another member.
 func (r *simRules) checkNotLastMember(h *simHost, command string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -221,7 +221,7 @@ func (r *simRules) decide(d *decision, want string, command func() error) {
 	}
 }
 
-// checkDecisions requires that a load balancer follows the decisions that must have reached it.
+// checkDecisions requires that a front follows the decisions that must have reached it.
 func (r *simRules) checkDecisions(front *simHost) {
 	for d, path := range map[*decision]string{&r.shopFarm: "/shop/", &r.blueServer: "/blue/", &r.bannedStatus: ""} {
 		before := r.bindingDecision(d, front)
@@ -243,7 +243,7 @@ func (r *simRules) checkDecisions(front *simHost) {
 	}
 }
 
-// bindingDecision returns d if the load balancer must follow it, and otherwise the zero value.
+// bindingDecision returns d if the front must follow it, and otherwise the zero value.
 func (r *simRules) bindingDecision(d *decision, front *simHost) decision {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -238,7 +238,7 @@ func (a *simApp) serveRelease(w http.ResponseWriter, r *http.Request) {
 type siteLayout struct {
 	fronts, members int
 	announcing      bool          // the members' agents do not proxy
-	symmetric       bool          // the members are load balancers too
+	symmetric       bool          // the members are fronts too
 	identical       bool          // they are the only ones, and fronts is ignored
 	clientsAtOne    bool          // clients use only the first of the identical hosts
 	chain           string        // a line for the route; "" for auto
@@ -323,7 +323,7 @@ func (s *simSite) settingsFor(h *simHost) (text string) {
 	return text
 }
 
-// agents returns each load balancer and member once.
+// agents returns each front and member once.
 func (s *simSite) agents() []*simHost {
 	if s.layout.identical {
 		return slices.Clone(s.members)
@@ -342,7 +342,7 @@ func (s *simSite) entrances() []*simHost {
 	return s.fronts
 }
 
-// startTraffic keeps sending requests that a load balancer cannot retry, and counts the failures.
+// startTraffic keeps sending requests that a front cannot retry, and counts the failures.
 func (s *simSite) startTraffic(front *simHost, paths ...string) {
 	for _, path := range paths {
 		s.repeat(200*time.Millisecond, func() {
@@ -355,7 +355,7 @@ func (s *simSite) startTraffic(front *simHost, paths ...string) {
 	}
 }
 
-// wantServedBy waits until a load balancer sends requests to a member.
+// wantServedBy waits until a front sends requests to a member.
 func (s *simSite) wantServedBy(front, member *simHost) {
 	s.t.Helper()
 	impatient := *s.visitor
@@ -482,7 +482,7 @@ func (c *simCluster) addStaticFarm(name string, size int) (servers []*simHost, s
 }
 
 // addShop starts the static farms blue, with two servers, and green. It returns the servers of
-// blue, and the settings for a load balancer that splits /shop/ between the farms.
+// blue, and the settings for a front that splits /shop/ between the farms.
 func (c *simCluster) addShop() (blueServers []*simHost, settings string) {
 	blueServers, blue := c.addStaticFarm("blue", 2)
 	_, green := c.addStaticFarm("green", 1)

@@ -70,7 +70,7 @@ func TestAgentTLSMigrationAndRotation(t *testing.T) {
 	})
 }
 
-// startTLSPair starts a load balancer with gossip.tls, and a member without it.
+// startTLSPair starts a front with gossip.tls, and a member without it.
 func startTLSPair(c *simCluster) (front, member *simHost) {
 	front = c.addHost("front")
 	front.settings, front.edits = routeToWeb, []string{"[gossip]", "[gossip]\ntls = true"}

@@ -88,7 +88,7 @@ func (shape trafficShape) drawPage(random *rand.Rand) string {
 	return fmt.Sprintf("/blog/%c%c%c?html&public", 'a'+rank%10, 'a'+rank/10%10, 'a'+rank/100)
 }
 
-// siteVisitor is a client of one site at one load balancer.
+// siteVisitor is a client of one site at one front.
 type siteVisitor struct {
 	client *simClient
 	front  *simHost

@@ -313,7 +313,7 @@ func TestSimulatedVerdictOfOtherFaults(t *testing.T) {
 		"crash": func(s *simSite, front *simHost) {
 			front.crash()
 			time.Sleep(20 * time.Second)
-			s.members[0].wantVerdict(finding.LevelErrors, "no load balancer")
+			s.members[0].wantVerdict(finding.LevelErrors, "no front")
 			if !s.members[0].hasEvent("stale") {
 				s.t.Error("no event")
 			}

@@ -71,7 +71,7 @@ func startOIDCProvider(t *testing.T) (issuer string) {
 	return issuer
 }
 
-// Single sign-on must work in a real browser. The load balancer uses the routes from
+// Single sign-on must work in a real browser. The front uses the routes from
 // access.md, and a second agent serves the application and oauth2-proxy.
 func TestSingleSignOnInABrowser(t *testing.T) {
 	lab.Need(t, "chromium", "oauth2-proxy")

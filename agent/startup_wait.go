@@ -35,7 +35,7 @@ func (s startupGate) Prepare(old, _ *config.Config) (c component.Change, _ error
 	return c, nil
 }
 
-// waitForPeers waits for peer discovery. Without it a load balancer would answer its first requests
+// waitForPeers waits for peer discovery. Without it a front would answer its first requests
 // with 503, and a member would reject hops from unknown peers. The ports are already open, so
 // clients wait briefly instead of being refused.
 func (s startupGate) waitForPeers(ctx context.Context) {

@@ -10,7 +10,7 @@ func addPrediction() Spec {
 	return Spec{
 		Name: "addPrediction", Usage: "addPrediction",
 		Doc: "Adds each redirected request to the chosen member's load until its next beat. This " +
-			"stops one load balancer from redirecting every client to the member that last looked " +
+			"stops one front from redirecting every client to the member that last looked " +
 			"idle. Proxied requests already count while they are active, and are not added again; " +
 			"instead, nodes with equal load take turns. " +
 			"The Athena API always predicts the members that it returns.\n\n" +

@@ -395,8 +395,8 @@ func IsMark(value string) bool {
 	return ok
 }
 
-// appCookies lists, in lower case, cookie names that applications, frameworks and other load
-// balancers use. Overwriting one would destroy a session or share it among all clients.
+// appCookies lists, in lower case, cookie names that applications, frameworks and other
+// load balancers use. Overwriting one would destroy a session or share it among all clients.
 var appCookies = []struct{ pattern, owner string }{
 	{"phpsessid", "PHP"},
 	{"jsessionid*", "Tomcat and other servlet engines"},

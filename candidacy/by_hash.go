@@ -14,7 +14,7 @@ func byHash() Spec {
 	return Spec{
 		Name: "byHash", Usage: "byHash KEY",
 		Doc: "Sorts by a consistent hash, so that requests with the same key go to the same " +
-			"member. Every load balancer makes the same choice.\n\n" +
+			"member. Every front makes the same choice.\n\n" +
 			"KEY is `path`, `host`, `client` (the IP address), `cookie:NAME`, `query:NAME` or " +
 			"`header:NAME`. If the name occurs more than once, the first value is used. If the " +
 			"key is missing or empty, the order does not change.\n\n" +

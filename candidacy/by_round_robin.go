@@ -14,7 +14,7 @@ func byRoundRobin() Spec {
 		Name: "byRoundRobin", Usage: "byRoundRobin",
 		Doc: "Chooses the candidates in turn, in proportion to their weights (smooth weighted " +
 			"round robin). Load, capacity and errors are ignored.\n\n" +
-			"Each route on each load balancer has its own rotation, and load balancers start at " +
+			"Each route on each front has its own rotation, and fronts start at " +
 			"different positions. A member that recently could not be reached is skipped while " +
 			"others remain. A retry does not use up a turn: it goes to a random other member, by " +
 			"weight. Neither does a request with only one candidate, such as one in a sticky " +

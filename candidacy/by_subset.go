@@ -19,10 +19,10 @@ const (
 func bySubset() Spec {
 	return Spec{
 		Name: "bySubset", Usage: "bySubset [K]",
-		Doc: "Keeps a stable subset of K members, different on each load balancer. The default " +
+		Doc: "Keeps a stable subset of K members, different on each front. The default " +
 			"is 64. With K or fewer candidates, all are kept.\n\n" +
-			"In a large farm, a load balancer that used every member would get too few responses " +
-			"from each to know its load. A load balancer with a large share of the traffic keeps " +
+			"In a large farm, a front that used every member would get too few responses " +
+			"from each to know its load. A front with a large share of the traffic keeps " +
 			"more than K: with 2% of the traffic it keeps 40% of the members, and from 5% all.",
 		Source: sourceBackhand + "; rendezvous hashing: Thaler and Ravishankar, 1998", Example: "bySubset 64",
 		Make: makeBySubset,

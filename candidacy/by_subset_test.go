@@ -20,8 +20,8 @@ func identicalNodes(n int) string {
 }
 
 // keptMembers runs one chain step and returns the members that it keeps. The front argument
-// is the ID of the load balancer that runs the step. The share argument is the fraction of the
-// cluster's traffic which that load balancer handles.
+// is the ID of the front that runs the step. The share argument is the fraction of the
+// cluster's traffic which that front handles.
 func keptMembers(f *node.Farm, front uint64, share float64, step string) []*node.Member {
 	f.Front, f.Share = front, share
 	return selectFrom(candidacytest.Request(f), step)
@@ -59,7 +59,7 @@ func TestBySubset(t *testing.T) {
 	}
 }
 
-// Each load balancer uses a subset of the members, and all members must be in about the same number
+// Each front uses a subset of the members, and all members must be in about the same number
 // of subsets. When a member is removed, each subset that contained it gains exactly one new member.
 // The other subsets do not change.
 func TestSubsetsAreFairAndStable(t *testing.T) {

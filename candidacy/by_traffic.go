@@ -61,7 +61,7 @@ func byTraffic() Spec {
 			"- A (0 to 1, default 0.75) is the slope of the cost below capacity.\n" +
 			"- G (at least 1, default 3) is the exponent of the cost above capacity.\n" +
 			"- WEIGHT (at least 1) is the number of requests that each of this host's requests " +
-			"counts as, to allow for other load balancers. The default is the inverse of this " +
+			"counts as, to allow for other fronts. The default is the inverse of this " +
 			"host's share of the traffic.\n\n" +
 			"For members without an agent, this host counts its own requests. New sticky sessions " +
 			"are spread by capacity. " +

@@ -14,8 +14,8 @@ import (
 	"backhand/gossip/node"
 )
 
-// A loadReport describes the load that a member reported to this load balancer. Its ago field is
-// the age of the report. Its own field is the number of requests that this load balancer had in
+// A loadReport describes the load that a member reported to this front. Its ago field is
+// the age of the report. Its own field is the number of requests that this front had in
 // flight to the member when the report arrived.
 type loadReport struct {
 	member        string
@@ -270,8 +270,8 @@ func TestAutoIsLeastConnectionsForStaticServers(t *testing.T) {
 }
 
 // A member reports its load both in responses and in periodic beats, and a beat eventually replaces
-// the value from a response. With many load balancers, the replacement must happen later. Otherwise
-// all load balancers would act on the same beat and choose the same member.
+// the value from a response. With many fronts, the replacement must happen later. Otherwise
+// all fronts would act on the same beat and choose the same member.
 func TestBeatReplacesReportedLoadLaterWithManyFronts(t *testing.T) {
 	for _, c := range []struct {
 		step string

@@ -22,7 +22,7 @@ func byWater() Spec {
 			"throughput.\n" +
 			"- `Lambda` is the farm's arrival rate divided by its maximum throughput.\n" +
 			"- `T` is the beat interval.\n\n" +
-			"The values come from beats and include the traffic of all load balancers. The " +
+			"The values come from beats and include the traffic of all fronts. The " +
 			"random choice keeps them from herding. For a static server, `n` counts only this " +
 			"host's requests. If no member is below the level, byWater behaves like byCapacity.",
 		Source:  sourceBackhand + "; Dahlin: Interpreting Stale Load Information, 2000; weighted sampling: Efraimidis and Spirakis, 2006",

@@ -84,7 +84,7 @@ func TestStepsAfterCustomStepArePrecomputed(t *testing.T) {
 }
 
 // largeFarm returns a farm of n members that have all reported their load. The farm is set up as if
-// the cluster had 1,000 load balancers.
+// the cluster had 1,000 fronts.
 func largeFarm(n int) *node.Farm {
 	f := candidacytest.Cluster(identicalNodes(n))
 	f.Front, f.Share, f.Level, f.Mu = 7, 0.001, 0.2, 10

@@ -18,7 +18,7 @@ var localSessionCookies = []string{
 
 var (
 	// otherCookie matches the names of cookies that are no session, or that any host can read, like
-	// WordPress's. The agent's own are seen through a member that is a load balancer.
+	// WordPress's. The agent's own are seen through a member that is a front.
 	otherCookie = regexp.MustCompile(`^(BACKHAND(_.*)?|(wordpress|wp|woocommerce)[_-].*|messages)$|(?i:[cx]srf|antiforgery)`)
 	// sharedSessionCookie matches the sessions of Rails and Django, which are in the cookie or in the
 	// database.

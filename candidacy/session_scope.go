@@ -3,7 +3,7 @@ package candidacy
 import "strings"
 
 // When a session moves, the application may set no cookie whose attributes the new sticky cookie
-// could copy, and browsers do not send attributes. The load balancer that saw them may be the host
+// could copy, and browsers do not send attributes. The front that saw them may be the host
 // that has died. So the client keeps them in a second cookie, with a value such as
 // "secure|none|.example.com". The sticky cookie cannot hold them: release 1.10 must read it.
 

@@ -185,7 +185,7 @@ func (c *Chain) admits(req *Request, m *node.Member) bool {
 }
 
 // chooseStandIn returns the member that serves a session in place of its owner, which may be nil. It
-// uses weighted rendezvous hashing, so that all load balancers agree. It returns nil if no member is
+// uses weighted rendezvous hashing, so that all fronts agree. It returns nil if no member is
 // known to work, and the chain then decides.
 func (c *Chain) chooseStandIn(req *Request, owner *node.Member) (best *node.Member) {
 	key, nearest := hashSession(req), math.Inf(1)

@@ -12,7 +12,7 @@ import (
 )
 
 // tableWithNodes returns a table of n nodes. Four out of five nodes serve the farm "web". Every
-// tenth node acts as a load balancer.
+// tenth node acts as a front.
 func tableWithNodes(n int) *Table {
 	table := NewTable(selfID, selfBoot)
 	for i := range uint64(n) {

@@ -16,7 +16,7 @@ import (
 	"backhand/proxy/route"
 )
 
-// splitLab is a load balancer with one route that splits traffic between farms. The farms a, b and
+// splitLab is a front with one route that splits traffic between farms. The farms a, b and
 // c each have one member, named after its farm.
 type splitLab struct {
 	*lab
@@ -109,7 +109,7 @@ func TestRaisingShareMovesClientsInOneDirection(t *testing.T) {
 	})
 }
 
-// The assignment of clients to farms must never change, because load balancers of different
+// The assignment of clients to farms must never change, because fronts of different
 // versions have to agree on it.
 func TestSplitAssignmentIsStable(t *testing.T) {
 	inSplitLab(t, route.Route{Split: route.Split{"a": 50, "b": 50}}, plainChain, func(t *testing.T, s *splitLab) {

@@ -221,7 +221,7 @@ func describeErrorReason(reason string) string {
 	case "service":
 		return "the authentication service (forward_auth) is unavailable"
 	case "resources":
-		return "a load balancer is out of file descriptors, ports or memory"
+		return "a front is out of file descriptors, ports or memory"
 	}
 	return "fails: " + human.Printable(reason)
 }

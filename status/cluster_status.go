@@ -26,7 +26,7 @@ type clusterStatus struct {
 
 	requestRate, errorRate float64 // per second, across all farms; requests include maintenance pages
 	abandonedRate          float64 // likewise
-	activeFronts           int     // load balancers with recent requests
+	activeFronts           int     // fronts with recent requests
 
 	maintenance       farmStatus // only the traffic; its errorsByMember has the names of routes
 	maintenanceFronts []string

@@ -236,7 +236,7 @@ func (cs *clusterStatus) diagnoseNow(f *farmStatus) diagnosis {
 	return diagnosis{code: diagnosisUnclear, explanation: unclearCause + "; backhand errors lists the failed requests"}
 }
 
-// blamesNoMember reports whether all errors are the load balancers' own, such as those of an
+// blamesNoMember reports whether all errors are the fronts' own, such as those of an
 // authentication service, while members are available.
 func (f *farmStatus) blamesNoMember() bool {
 	return f.availableMembers > 0 && f.hasOwnError && !f.hasMemberError

@@ -90,7 +90,7 @@ func SendRequests(s *node.Snapshot, farm, name string, requests, inFlight int) {
 	panic("no member " + name)
 }
 
-// SampleInfo returns the Info of the load balancer in the sample cluster that most tests use.
+// SampleInfo returns the Info of the front in the sample cluster that most tests use.
 func SampleInfo() Info {
 	return Info{
 		Cluster: "web", Name: "balancer", ID: FixtureID(1), State: node.Up, Version: "0.1.0", Build: "1a2b3c4 go1.26",
@@ -176,7 +176,7 @@ type SimCluster struct {
 	routing   bool // count requests per route, which is slow
 }
 
-// NewSimCluster returns a simulated cluster with a load balancer named "lb" and a farm named "web".
+// NewSimCluster returns a simulated cluster with a front named "lb" and a farm named "web".
 // Each member of the farm gets 20 requests per second, a quarter of its capacity.
 func NewSimCluster(members int) *SimCluster {
 	s := &SimCluster{Now: Now, Silent: map[string]bool{}, live: node.NewLiveSet()}
@@ -216,8 +216,8 @@ func (s *SimCluster) SetRates(name string, requests, errors float64) {
 	v.Arrivals, v.Errors, v.Completions, v.Average = requests, errors, requests-errors, requests/v.Mu
 }
 
-// SetTraffic sets the client traffic that a load balancer announces for a farm. The front
-// argument is the name of the load balancer.
+// SetTraffic sets the client traffic that a front announces for a farm. The front
+// argument is the name of the front.
 func (s *SimCluster) SetTraffic(front, farm string, requests, errors float64, wait time.Duration) *node.Traffic {
 	t := node.Traffic{Farm: farm, Over: rateWindow, Requests: uint32(10 * requests), Errors: uint32(10 * errors), Reason: "500"}
 	t.Waits[node.WaitBucket(wait)] = t.Requests
@@ -249,7 +249,7 @@ func (s *SimCluster) Advance(seconds int) *SimCluster {
 	return s
 }
 
-// recordRequests adds one second of requests to the load balancer's counters, at the rate that
+// recordRequests adds one second of requests to the front's counters, at the rate that
 // each member announces. A member that has stopped sending beats is counted as filtered out by the
 // first step of the route's chain.
 func (s *SimCluster) recordRequests() {

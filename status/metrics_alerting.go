@@ -25,11 +25,11 @@ func newAlertingMetrics() *alertingMetrics {
 		u.descs = append(u.descs, prometheus.NewDesc(name, help, labels, nil))
 		return u.descs[len(u.descs)-1]
 	}
-	const ofAll = ", across all load balancers, over the last 10 s."
+	const ofAll = ", across all fronts, over the last 10 s."
 	u.verdictLevel = d("backhand_verdict_level",
 		"Overall status, as on the status page: 0 healthy, 1 warning, 2 clients get errors.")
 	u.fronts = d("backhand_fronts",
-		"Load balancers that had client requests in the last 10 s and are counted in the "+
+		"Fronts that had client requests in the last 10 s and are counted in the "+
 			"farm metrics.")
 	u.certStart = d("backhand_certificate_start_timestamp_seconds",
 		"Start of the validity of a certificate on this agent, as a Unix timestamp.", "names")

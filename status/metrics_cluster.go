@@ -74,7 +74,7 @@ func newClusterCollector(src Source, now func() time.Time) *clusterCollector {
 			"Requests in flight at the member, including waiting and queued ones, as its beats "+
 				"report. Nodes only."),
 		active: ofMember("backhand_member_active_requests",
-			"Requests that the member is working on: from all load balancers if its agent "+
+			"Requests that the member is working on: from all fronts if its agent "+
 				"reports them, otherwise from this agent."),
 		streams: ofMember("backhand_member_streams",
 			"Waiting requests (such as long polls) and upgraded connections at the member."),
@@ -126,7 +126,7 @@ func newClusterCollector(src Source, now func() time.Time) *clusterCollector {
 				"loaded. The step label has the step's number and text.", "route", "step"),
 		requestsPerBeat: d("backhand_route_k",
 			"Average number of requests that a node in the route's farm receives between two of "+
-				"its beats, from all load balancers. Absent if the farm has no live nodes.", "route"),
+				"its beats, from all fronts. Absent if the farm has no live nodes.", "route"),
 		herdingRisk: d("backhand_route_herds",
 			"1 if the route risks sending bursts to the same few members, else 0: its chain "+
 				"sorts by load metrics that all nodes share, backhand_route_k is above 5 and there "+

@@ -107,7 +107,7 @@ func TestMembersWithOneNameAreToldApart(t *testing.T) {
 
 func TestIdleClusterOmitsEmptyFigures(t *testing.T) {
 	out := terminalText(status.NewView(status.SampleCluster(), status.SampleInfo(), status.Now), 100)
-	for _, unwanted := range []string{"0 load balancers", "P99", "VERSION", "FORWARD IF"} {
+	for _, unwanted := range []string{"0 fronts", "P99", "VERSION", "FORWARD IF"} {
 		if strings.Contains(out, unwanted) {
 			t.Errorf("%q in\n%s", unwanted, out)
 		}

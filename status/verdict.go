@@ -46,7 +46,7 @@ type Cause struct {
 	// AlertSince is when the problem became that of Alert, if that is known better than Since.
 	AlertSince time.Time `json:"alert_since,omitzero"`
 	// IsOfAllSites reports whether the alert is about all sites of Farm.
-	IsOfAllSites bool `json:"-"`
+	IsOfAllSites bool `json:"all_sites,omitempty"`
 	// Sites and Page are those of the farm's [PageProblem], if the alert is about one.
 	Sites []string `json:"sites,omitempty"`
 	Page  string   `json:"page,omitempty"`
@@ -288,7 +288,7 @@ func (cs *clusterStatus) clusterCauses() (all []trackedCause) {
 	if lost := filterByCondition(cs.nodesWithoutFarm, Lost); len(lost) > 0 {
 		c := cs.unavailableCause(causeKey{kind: causeFrontsUnavailable}, lost, "fronts")
 		if cs.hasLostAllClients(lost) {
-			c.Level, c.Text = finding.LevelErrors, "No load balancer is available"
+			c.Level, c.Text = finding.LevelErrors, "No front is available"
 		}
 		c.Alert = AlertMember
 		all = append(all, c)
@@ -342,7 +342,7 @@ func (c *trackedCause) explainBy(all []finding.Finding) {
 	}
 }
 
-// hasLostAllClients reports whether the lost load balancers were the only ones and had clients. The
+// hasLostAllClients reports whether the lost fronts were the only ones and had clients. The
 // members' agents must confirm that no requests arrive, because perhaps only beats are lost.
 func (cs *clusterStatus) hasLostAllClients(lost []*memberStatus) bool {
 	hadClients := slices.ContainsFunc(lost, func(m *memberStatus) bool { return len(m.member.Node.Traffic) > 0 })

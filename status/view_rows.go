@@ -211,7 +211,7 @@ func newService(s *node.Service) *Service {
 	}
 }
 
-// formatNodeAddress returns "" for an invalid address, which a pure load balancer may announce. The
+// formatNodeAddress returns "" for an invalid address, which a pure front may announce. The
 // result is sanitized because an IPv6 zone can contain anything.
 func formatNodeAddress(a netip.AddrPort, tls bool) string {
 	switch {

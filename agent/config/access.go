@@ -63,7 +63,7 @@ func (p *parser) checkAccess() {
 		}
 		if onlyHops && (slices.ContainsFunc(accessKeys, s.Has) || r.Answer >= 400) {
 			p.warnAccess(s.Line(), "this route never applies, because every listener has clients = false "+
-				"and requests from other agents skip routes", "move it to the load balancers")
+				"and requests from other agents skip routes", "move it to the fronts")
 		}
 	}
 	if !p.cfg.Proxy.NoCompareAccess {

@@ -24,7 +24,7 @@ type ACME struct {
 	Email string
 	// Roots verify the CA's own TLS certificate. Default: the system roots.
 	Roots *x509.CertPool
-	// Secret is shared by all load balancers and no other hosts. Without it, this agent uses its
+	// Secret is shared by all fronts and no other hosts. Without it, this agent uses its
 	// own account and shares nothing.
 	Secret Secret
 	// EABKeyID and EABKey are the credentials for external account binding. Default: none.
@@ -149,7 +149,7 @@ func (p *parser) readACMESecret(s *section) {
 		for _, k := range keys {
 			if slices.ContainsFunc(p.cfg.Gossip.Keys, func(g wire.Key) bool { return g.Secret == k.Secret }) {
 				return errors.New("the file contains a key from gossip.keys, which every web " +
-					"server has: create a separate secret for the load balancers with 'openssl " +
+					"server has: create a separate secret for the fronts with 'openssl " +
 					"rand -hex 32'")
 			}
 		}

@@ -15,7 +15,7 @@ type ACMEDNS struct {
 	// Covered are the route hosts that need no certificate, because a wildcard in Names covers them.
 	Covered []string
 	// Provider is "rfc2136", "cloudflare" or "hook". It is "" on a host without usable credentials,
-	// which receives the certificates from other load balancers.
+	// which receives the certificates from other fronts.
 	Provider string
 	// Server, a host:port, and KeyName and KeyAlgorithm are for "rfc2136".
 	Server, KeyName, KeyAlgorithm string

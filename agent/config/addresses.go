@@ -81,7 +81,7 @@ func (p *parser) checkAddresses(s *section) {
 		return
 	}
 	if !p.sendsBeats() {
-		p.Warnf(s.Line(), "[addresses] needs beats, or the load balancers cannot see each other and "+
+		p.Warnf(s.Line(), "[addresses] needs beats, or the fronts cannot see each other and "+
 			`hand over addresses: set [gossip] send = ["239.255.221.20:4445,1"]`)
 	}
 	for _, a := range p.cfg.Addresses.Shared {

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// DNSFailover configures how load balancers keep their A and AAAA records true.
+// DNSFailover configures how fronts keep their A and AAAA records true.
 type DNSFailover struct {
 	// Names are in lowercase, without a final dot. There are none if this host takes no part.
 	Names []string
@@ -62,7 +62,7 @@ func (p *parser) readDNSFailover(s *section) {
 	case !s.Has("hosts"):
 		s.ReportMissing("hosts", exampleHosts)
 	case hosts.Exists() && len(hosts.Keys()) == 0:
-		p.Errorf(s.LineOf("hosts"), "dns_failover.hosts is empty: list the load balancers, as in %s", exampleHosts)
+		p.Errorf(s.LineOf("hosts"), "dns_failover.hosts is empty: list the fronts, as in %s", exampleHosts)
 	default:
 		f.Hosts = p.readFailoverHosts(hosts)
 	}
@@ -72,7 +72,7 @@ func (p *parser) readDNSFailover(s *section) {
 	l, ok := p.findMainListener()
 	if !ok || p.announceOnly {
 		p.Warnf(s.Line(), "[dns_failover] has no effect, because this host accepts no clients on a "+
-			"TCP port: keep it only on the load balancers")
+			"TCP port: keep it only on the fronts")
 		*f = DNSFailover{}
 		return
 	}

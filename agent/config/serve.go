@@ -163,7 +163,7 @@ func (p *parser) warnAnnouncedOrigins() {
 			p.warnAccess(p.serveTables[i].LineOf("origin"), fmt.Sprintf("serve.origin %v gets no requests, "+
 				"because an announcing host has only one address, so the server of farm %q answers for farm %q too",
 				s.Origin, other.Farm, s.Farm),
-				"list this server in a [[farm]] on the load balancers instead, or run a full agent on this host")
+				"list this server in a [[farm]] on the fronts instead, or run a full agent on this host")
 		}
 	}
 }

@@ -56,7 +56,7 @@ func (c *Config) listenerSummary() string {
 	}
 	text := "; listens on " + strings.Join(all, " and ")
 	if c.refusesClientsByDefault {
-		text += ", only for load balancers unless you add clients = true to [[listen]]"
+		text += ", only for fronts unless you add clients = true to [[listen]]"
 	}
 	return text
 }

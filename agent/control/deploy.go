@@ -46,7 +46,7 @@ type Deployment struct {
 
 	TurnTimeout   time.Duration // limits the wait for the turn
 	Grace         time.Duration // how long the drained host still serves its existing clients
-	DrainTimeout  time.Duration // limits each wait for load balancers and requests in flight
+	DrainTimeout  time.Duration // limits each wait for fronts and requests in flight
 	CutRequests   bool          // call Run even if requests are in flight after DrainTimeout
 	HealthTimeout time.Duration // limits the wait for health checks after Run
 }

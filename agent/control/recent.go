@@ -14,7 +14,7 @@ func (c *Client) Errors(ctx context.Context, q FailureQuery) (r FailureReport, e
 	return r, err
 }
 
-// Top returns the leading paths and clients of all load balancers that can be reached.
+// Top returns the leading paths and clients of all fronts that can be reached.
 func (c *Client) Top(ctx context.Context, q TopQuery) (r TopReport, err error) {
 	err = c.Call(ctx, http.MethodPost, "/top", q, &r)
 	return r, err
@@ -47,7 +47,7 @@ type Failure struct {
 	Age      float64   `json:"age_seconds"`
 	ID       string    `json:"id"`
 	Node     string    `json:"node"`          // the agent that recorded it
-	Hop      bool      `json:"hop,omitempty"` // that agent got it from a load balancer
+	Hop      bool      `json:"hop,omitempty"` // that agent got it from a front
 	Class    string    `json:"class"`         // "server", "rejected", "application", "abandoned" or "canceled"
 	Client   string    `json:"client"`
 	Method   string    `json:"method"`
@@ -74,9 +74,9 @@ type TopQuery struct {
 	Limit   int `json:"limit,omitempty"` // rows per list; default 10
 }
 
-// TopReport has the leading paths and clients of all load balancers.
+// TopReport has the leading paths and clients of all fronts.
 type TopReport struct {
-	Seconds float64 `json:"seconds"` // the longest period that a load balancer covers
+	Seconds float64 `json:"seconds"` // the longest period that a front covers
 	// Estimated is true if requests were sampled, or if there were too many paths or clients to
 	// count all.
 	Estimated bool          `json:"estimated"`
@@ -112,7 +112,7 @@ type QueriedHost struct {
 	Complete map[string]float64 `json:"complete_seconds,omitempty"`
 	// Dropped has the classes whose lists were too short for the query's period.
 	Dropped []string `json:"dropped,omitempty"`
-	// Partial is the number of seconds that a load balancer has counted, if that is less than the
+	// Partial is the number of seconds that a front has counted, if that is less than the
 	// report's period, as after a restart. Only 'backhand top' sets it.
 	Partial float64 `json:"partial_seconds,omitempty"`
 }

@@ -17,18 +17,18 @@ type SplitCommand struct {
 	Force  bool   `json:"force"` // even if no farm has a member, or another site is affected
 }
 
-// SplitReport is the state of a route with a split on all load balancers.
+// SplitReport is the state of a route with a split on all fronts.
 type SplitReport struct {
 	Route    string          `json:"route"`
 	Override route.Split     `json:"override,omitempty"` // percentages by farm; nil if none is set
 	By       string          `json:"by,omitempty"`       // the operator who last set or reset it
 	Nodes    []SplitNode     `json:"load_balancers"`
 	Sides    []SplitSideLoad `json:"farms"`
-	// Unreached are the nodes that did not answer, but show no sign of being load balancers.
+	// Unreached are the nodes that did not answer, but show no sign of being fronts.
 	Unreached []string `json:"unreached_members,omitempty"`
 }
 
-// SplitNode is the state of a split on one load balancer.
+// SplitNode is the state of a split on one front.
 type SplitNode struct {
 	Name   string      `json:"name"`
 	Shares route.Split `json:"shares,omitempty"` // in effect; nil if unknown or there is no split
@@ -37,8 +37,8 @@ type SplitNode struct {
 	Problem string `json:"problem,omitempty"`
 }
 
-// SplitSideLoad summarizes a route's requests to a farm in the last ten seconds, on all load
-// balancers that answered. Latency is the time to the response headers.
+// SplitSideLoad summarizes a route's requests to a farm in the last ten seconds, on all
+// fronts that answered. Latency is the time to the response headers.
 type SplitSideLoad struct {
 	Farm      string  `json:"farm"`
 	Rate      float64 `json:"requests_per_second"`

@@ -39,7 +39,7 @@ func Warnings(ctx context.Context, c *control.Client, cfg *config.Config) (warni
 	return warnings
 }
 
-// servesNothingReason explains why cfg lets a load balancer serve no request, or returns "".
+// servesNothingReason explains why cfg lets a front serve no request, or returns "".
 func servesNothingReason(cfg *config.Config) string {
 	switch {
 	case LacksRoutes(cfg):

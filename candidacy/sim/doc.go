@@ -2,7 +2,7 @@
 // snapshots, request accounting and meters, so its results apply to the agent. Only the network,
 // the clock, the origins and the clients are simulated.
 //
-// A [Scenario] describes the members and fronts (load balancers), their speed, load and failures,
+// A [Scenario] describes the members and fronts, their speed, load and failures,
 // and the chains and rivals (other algorithms) to compare. [Run] simulates each of its cases. The
 // results are deterministic.
 //

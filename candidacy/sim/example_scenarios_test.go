@@ -46,7 +46,7 @@ func TestExamples(t *testing.T) {
 	}
 }
 
-// With 10 load balancers, sorting by the raw load average makes all of them choose the same members
+// With 10 fronts, sorting by the raw load average makes all of them choose the same members
 // at the same time. "auto" and the classic chain must avoid that. The test is a shortened run of
 // the example scenario herd.toml.
 func TestAutoAvoidsHerding(t *testing.T) {

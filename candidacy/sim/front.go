@@ -8,7 +8,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// front is a load balancer: a node that receives client requests.
+// front is a node that receives client requests.
 type front struct {
 	index     int32 // in simulation.fronts
 	nodeIndex int32 // among all nodes

@@ -46,7 +46,7 @@ arrivals.load = 0.85
 }
 
 // The simulator must queue requests at an overloaded member only when it simulates backhand, since
-// the other simulated load balancers have no overload protection. When the member crashes, the
+// the other simulated fronts have no overload protection. When the member crashes, the
 // queued requests must end too.
 func TestOverloadProtectionQueuesRequests(t *testing.T) {
 	for policy, wantQueue := range map[string]bool{"chain = ['auto']": true, "rival = 'jsq'": false} {

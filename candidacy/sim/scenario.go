@@ -91,7 +91,7 @@ type Arrival struct {
 	Work float64       // service time in seconds; if 0, drawn from Scenario.Work
 }
 
-// Fronts describes the load balancers, which receive the client requests.
+// Fronts describes the nodes that receive the client requests.
 type Fronts struct {
 	Count   []int
 	Zipf    float64       // front r gets traffic in proportion to 1/r^Zipf; 0 is uniform

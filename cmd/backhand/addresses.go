@@ -14,10 +14,10 @@ import (
 
 func addressesCommand() *cli.Command {
 	return &cli.Command{
-		Name: "addresses", Usage: "manage the shared (virtual) IP addresses of the load balancers",
-		Description: "Runs next to the agent on each load balancer, usually as " +
+		Name: "addresses", Usage: "manage the shared (virtual) IP addresses of the fronts",
+		Description: "Runs next to the agent on each front, usually as " +
 			"backhand-addresses.service. It adds and removes the addresses in [addresses], so " +
-			"that they stay on load balancers that are ready. It needs CAP_NET_ADMIN and " +
+			"that they stay on fronts that are ready. It needs CAP_NET_ADMIN and " +
 			"CAP_NET_RAW. It reloads the configuration when the agent does. On SIGTERM or SIGINT " +
 			"it hands the addresses over and exits.",
 		Flags: agentClientFlags(

@@ -18,11 +18,11 @@ import (
 
 const banHostsHelp = "Another host applies the change only if keys are enforced and its node.obey lists " +
 	"\"ban\" and \"unban\". The exit code is 2 if ADDRESS is invalid, localhost or too large a " +
-	"network. It is 1 if the agent refuses the change, or no load balancer applies it."
+	"network. It is 1 if the agent refuses the change, or no front applies it."
 
 func banCommand() *cli.Command {
 	return &cli.Command{
-		Name: "ban", Usage: "block a client's address or network on all load balancers", ArgsUsage: "ADDRESS",
+		Name: "ban", Usage: "block a client's address or network on all fronts", ArgsUsage: "ADDRESS",
 		Description: "Requests from ADDRESS get 403 on every site. An IPv6 address stands for its /64. " +
 			"The largest network is a /16 (IPv6: /32). The agent refuses to ban nodes and trusted " +
 			"proxies.\n\n" + banHostsHelp,
@@ -44,7 +44,7 @@ func banCommand() *cli.Command {
 
 func unbanCommand() *cli.Command {
 	return &cli.Command{
-		Name: "unban", Usage: "lift a ban on all load balancers", ArgsUsage: "ADDRESS",
+		Name: "unban", Usage: "lift a ban on all fronts", ArgsUsage: "ADDRESS",
 		Description: "Bans of wider or narrower networks stay.\n\n" + banHostsHelp,
 		Flags: agentClientFlags(
 			&cli.StringFlag{Name: "if-reason", Usage: "lift the ban only if this host made it with the reason `TEXT`"},
@@ -57,7 +57,7 @@ func unbanCommand() *cli.Command {
 }
 
 func strictBanFlag() cli.Flag {
-	return &cli.BoolFlag{Name: "strict", Usage: "fail unless every load balancer confirms the change"}
+	return &cli.BoolFlag{Name: "strict", Usage: "fail unless every front confirms the change"}
 }
 
 func runBan(c *cli.Context) error {
@@ -98,7 +98,7 @@ func sendBanCommand(c *cli.Context, cmd control.BanCommand) error {
 	return errors.Join(err, checkBanReport(report, c.Bool("strict")))
 }
 
-// checkBanReport returns an error if too few load balancers have applied a change. If the cluster
+// checkBanReport returns an error if too few fronts have applied a change. If the cluster
 // has none, all hosts count.
 func checkBanReport(r control.BanReport, isStrict bool) error {
 	hosts := slices.DeleteFunc(slices.Clone(r.Hosts), func(h control.BanHost) bool { return !h.IsLoadBalancer })
@@ -108,9 +108,9 @@ func checkBanReport(r control.BanReport, isStrict bool) error {
 	isApplied := func(h control.BanHost) bool { return h.Problem == "" && h.Exempt == "" }
 	switch {
 	case isStrict && (r.IsBatched || slices.ContainsFunc(hosts, func(h control.BanHost) bool { return !isApplied(h) })):
-		return errors.New("not every load balancer has confirmed the change")
+		return errors.New("not every front has confirmed the change")
 	case !r.IsBatched && !slices.ContainsFunc(hosts, isApplied):
-		return errors.New("no load balancer has applied the change")
+		return errors.New("no front has applied the change")
 	}
 	return nil
 }

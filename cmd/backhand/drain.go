@@ -25,7 +25,7 @@ func drainCommand() *cli.Command {
 	return &cli.Command{
 		Name:  "drain",
 		Usage: "stop sending new requests to a node (connection draining)", ArgsUsage: "[NODE]",
-		Description: "All load balancers stop choosing the node. It gives up its shared addresses " +
+		Description: "All fronts stop choosing the node. It gives up its shared addresses " +
 			"and, with DNS failover, its address records. It " +
 			"is not ready, but serves any requests that still arrive. Use 'backhand " +
 			"undrain' to put it back in service.\n\n" + nodeArgumentHelp,
@@ -46,7 +46,7 @@ func drainCommand() *cli.Command {
 			if c.Bool("for-reboot") {
 				return drainForReboot(c)
 			}
-			return runDrainOrUndrain(c, "draining: load balancers no longer choose %s\n")
+			return runDrainOrUndrain(c, "draining: fronts no longer choose %s\n")
 		}),
 	}
 }
@@ -63,7 +63,7 @@ func undrainCommand() *cli.Command {
 			},
 			waitTimeoutFlag(),
 		),
-		Action: withArgs(0, 1, func(c *cli.Context) error { return runDrainOrUndrain(c, "up: load balancers can choose %s again\n") }),
+		Action: withArgs(0, 1, func(c *cli.Context) error { return runDrainOrUndrain(c, "up: fronts can choose %s again\n") }),
 	}
 }
 
@@ -201,12 +201,12 @@ func waitForDNS(c *cli.Context, a *control.Client, id string, want node.State, b
 	}
 }
 
-// drain --wait looks for further clients at an idle load balancer from addressMoveBeats, when its
+// drain --wait looks for further clients at an idle front from addressMoveBeats, when its
 // shared addresses have moved, until clientWatchBeats.
 const addressMoveBeats, clientWatchBeats = 5, 8
 
 // waitUntilIdle polls until the node has no requests. It ignores the first beat, which covers a
-// period in which some load balancers may not have known about the drain.
+// period in which some fronts may not have known about the drain.
 func waitUntilIdle(c *cli.Context, a *control.Client, s control.NodeStatus, began time.Time, hasLeftDNS bool) error {
 	beats, limit := 0, c.Duration("timeout")
 	advice := "before you stop the host, remove it from DNS or from the load balancer in front of it"

@@ -140,7 +140,7 @@ func TestNodesAreDrainedFromAnyHost(t *testing.T) {
 	}()
 	<-arrived
 	lab.Eventually(t, time.Minute, func() error { // wait for a beat to announce it
-		return s.checkCommand(1, "drain www3 --wait --timeout 1300ms", `1 draining: load balancers no longer choose www3.*www3 has requests: 1 in flight`)
+		return s.checkCommand(1, "drain www3 --wait --timeout 1300ms", `1 draining: fronts no longer choose www3.*www3 has requests: 1 in flight`)
 	})
 	finish <- true
 	s.wantCommand(1, "drain "+address+" --wait --reason kernel",
@@ -153,12 +153,12 @@ func TestNodesAreDrainedFromAnyHost(t *testing.T) {
 		}
 	}
 
-	s.wantCommand(1, "drain", `0 draining: load balancers no longer choose this node\n$`)
+	s.wantCommand(1, "drain", `0 draining: fronts no longer choose this node\n$`)
 	s.wantCommand(1, "drain www2", `1 .*last available member of web: .*--force`)
 	s.waitForStates(two, "draining "+by, "up", "draining "+by+" kernel")
 	s.wantCommand(1, "set www2 drain --force --reason disk", `0 .*warning: no member of farm web .*www2: drain`)
 	s.wantCommand(1, "undrain www2", `1 .*does not allow this command`)
-	s.wantCommand(1, "undrain www3", `0 up: load balancers can choose www3 again`)
+	s.wantCommand(1, "undrain www3", `0 up: fronts can choose www3 again`)
 
 	stopTwo()
 	s.wantCommand(1, "drain www2", `1 .*no response from`)

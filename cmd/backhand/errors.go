@@ -23,7 +23,7 @@ const classAbandoned = "abandoned"
 
 func errorsCommand() *cli.Command {
 	return &cli.Command{
-		Name: "errors", Usage: "list the recent failed requests of all load balancers", ArgsUsage: "[ID]",
+		Name: "errors", Usage: "list the recent failed requests of all fronts", ArgsUsage: "[ID]",
 		Description: "The list has 5xx responses, responses that were cut off, requests that clients " +
 			"abandoned during a hang, and the agents' own 4xx responses. " +
 			"If more match than --limit, it has the newest of each kind. With the ID " +
@@ -183,7 +183,7 @@ func formatFailedRequest(f control.Failure, zone *time.Location) (lines []string
 	add("request", strings.TrimSpace(f.Method+" "+f.Host+f.Path))
 	add("client", f.Client)
 	if f.Hop {
-		add("agent", f.Node+", as a member; no load balancer reported it, so a retry may have succeeded")
+		add("agent", f.Node+", as a member; no front reported it, so a retry may have succeeded")
 	} else {
 		add("agent", f.Node)
 	}
@@ -215,7 +215,7 @@ func describeFailureStatus(f control.Failure) string {
 	case f.Class == classAbandoned:
 		return fmt.Sprintf("%d: the client left after waiting far longer than usual", f.Status)
 	case f.Reason == "client" && f.Hop:
-		return fmt.Sprintf("%d: the load balancer canceled the request", f.Status)
+		return fmt.Sprintf("%d: the front canceled the request", f.Status)
 	case f.Reason == "client":
 		return fmt.Sprintf("%d: the client disconnected before the response was complete", f.Status)
 	case f.Reason == "":

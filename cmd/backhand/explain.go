@@ -401,7 +401,7 @@ func (p *explainPrinter) printOutcome(e proxy.Explanation) {
 	}
 	if len(e.Chain) == 0 && e.Chosen != nil && e.Chosen.Self {
 		fmt.Fprintln(p.w, "(This is for a client that connects to this web server directly. For other "+
-			"requests,\nthe load balancers' routes decide: run backhand explain on a load balancer.)")
+			"requests,\nthe fronts' routes decide: run backhand explain on a front.)")
 	}
 	if e.Cookie != "" {
 		fmt.Fprintf(p.w, "the response sets the cookie %s\n", human.Printable(e.Cookie))

@@ -92,7 +92,7 @@ func TestErrorsAndTopExplainAHang(t *testing.T) {
 	for _, want := range []string{
 		"4 errors, 423 abandoned during a hang\n", " ABANDONED\n", " 423\n",
 		"lb1 dropped older entries: the list of abandoned requests is complete only for the last 58s.\n",
-		"than usual\nhop       on www1: 499: the load balancer canceled the request\n",
+		"than usual\nhop       on www1: 499: the front canceled the request\n",
 	} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("missing %q in:\n%s", want, &out)

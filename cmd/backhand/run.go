@@ -28,7 +28,7 @@ func announceCommand() *cli.Command {
 	return &cli.Command{
 		Name: "announce", Usage: "run an agent that only reports this host's load and does not proxy",
 		Description: "Use this on a host whose web server must stay on port 80. Set node.address " +
-			"to the web server's own address. Load balancers then connect to it directly. " +
+			"to the web server's own address. Fronts then connect to it directly. " +
 			"[[listen]] and [[route]] are ignored.",
 		Flags: []cli.Flag{configFlag(), jsonLogFlag(), logLevelFlag()},
 		Action: noArgs(func(c *cli.Context) error {

@@ -32,15 +32,15 @@ func setupCommand() *cli.Command {
 			"--announce. It " +
 			"never overwrites an existing configuration or key file.\n\n" +
 			"On a host that is set up, --origin with --domain adds a site as a file in conf.d, or " +
-			"updates it. On a load balancer, --domain alone adds HTTPS to its site, or with --farm " +
+			"updates it. On a front, --domain alone adds HTTPS to its site, or with --farm " +
 			"adds a further site. On a member, --origin with --farm joins a further farm. These " +
 			"flags, --add-peer, --remove-peer, --shared, --behind, --keep-copies and the " +
 			"--dns flags keep your edits, reload the agent, and print the steps for the other hosts.\n\n" +
-			"With --domain, the host balances HTTPS and redirects HTTP to it. The load balancers " +
+			"With --domain, the host balances HTTPS and redirects HTTP to it. The fronts " +
 			"obtain and share the certificates, which accepts the CA's terms of service. If a " +
 			"--peer has a public address, requests between agents use TLS.\n\n" +
 			"With --origin, setup edits a local nginx or Apache to pass on each visitor's address " +
-			"and scheme. With --announce, the web server is not changed, and load balancers " +
+			"and scheme. With --announce, the web server is not changed, and fronts " +
 			"connect to it directly.\n\n" +
 			"If nginx or Apache uses port 80, setup shows the changes that move it to the port " +
 			"of --origin. HTTPS sites with certificates from certbot move too. It applies the " +
@@ -49,7 +49,7 @@ func setupCommand() *cli.Command {
 			"back. If it cannot keep HTTPS working, it changes nothing.",
 		Flags: []cli.Flag{
 			configFlag(),
-			&cli.BoolFlag{Name: "balancer", Usage: "make this host a load balancer"},
+			&cli.BoolFlag{Name: "balancer", Usage: "make this host a front (load balancer)"},
 			&cli.StringFlag{
 				Name:  "origin",
 				Usage: "make this host a member, with its web server at `URL`, such as " + setup.DefaultOriginURL,
@@ -74,11 +74,11 @@ func setupCommand() *cli.Command {
 			},
 			&cli.BoolFlag{
 				Name:  "no-clients",
-				Usage: "accept requests only from load balancers, even after --move",
+				Usage: "accept requests only from fronts, even after --move",
 			},
 			&cli.StringSliceFlag{
 				Name:  "shared",
-				Usage: "an unused IP `ADDRESS` for the load balancers to share; may be repeated",
+				Usage: "an unused IP `ADDRESS` for the fronts to share; may be repeated",
 			},
 			&cli.StringFlag{
 				Name: "cluster", Value: "web",

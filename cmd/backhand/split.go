@@ -18,17 +18,17 @@ import (
 
 func splitCommand() *cli.Command {
 	return &cli.Command{
-		Name: "split", Usage: "show or change the shares of a route's farms on all load balancers",
+		Name: "split", Usage: "show or change the shares of a route's farms on all fronts",
 		ArgsUsage: "[ROUTE [FARM=PERCENT ...]]",
 		Description: "ROUTE is the name of a route with split. The percentages must add up to 100, and " +
 			"omitted farms get 0. They replace the file's shares until --reset, also across reloads " +
-			"and restarts. A load balancer ignores shares for a farm that its own split does not " +
+			"and restarts. A front ignores shares for a farm that its own split does not " +
 			"list. Other hosts are affected only if keys are enforced.\n\n" +
-			"The output shows each load balancer's shares, and compares the farms over the last ten " +
+			"The output shows each front's shares, and compares the farms over the last ten " +
 			"seconds. Without shares, nothing changes.",
 		Flags: agentClientFlags(
 			&cli.BoolFlag{Name: "reset", Usage: "return to the shares in the configuration files"},
-			&cli.BoolFlag{Name: "strict", Usage: "fail unless every load balancer confirms the shares"},
+			&cli.BoolFlag{Name: "strict", Usage: "fail unless every front confirms the shares"},
 			&cli.BoolFlag{Name: "force", Usage: "apply the shares even if their farms have no available member, or another site is affected"},
 			jsonFlag(),
 		),
@@ -68,7 +68,7 @@ func runSplit(c *cli.Context) error {
 		return slices.ContainsFunc(r.Nodes, func(n control.SplitNode) bool { return n.Problem != "" })
 	}
 	if err == nil && c.Bool("strict") && slices.ContainsFunc(reports, isUnconfirmed) {
-		return errors.New("not every load balancer has confirmed the shares")
+		return errors.New("not every front has confirmed the shares")
 	}
 	return err
 }
@@ -95,7 +95,7 @@ func printSplitReports(out io.Writer, reports []control.SplitReport, isChange bo
 				strings.Join(r.Unreached, ", "))
 		}
 		if len(r.Sides) == 0 {
-			line("no load balancer that answered has this split")
+			line("no front that answered has this split")
 			continue
 		}
 		line("")

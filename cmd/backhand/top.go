@@ -22,7 +22,7 @@ const topRefreshInterval = 2 * time.Second
 func topCommand() *cli.Command {
 	return &cli.Command{
 		Name: "top", Usage: "show the busiest, slowest and most failing paths, and the busiest clients",
-		Description: "The numbers are sums over all load balancers; other hosts answer only if keys " +
+		Description: "The numbers are sums over all fronts; other hosts answer only if keys " +
 			"are enforced. Latency is the time to the response headers, and streams have none. " +
 			"Errors are 5xx responses and responses that were cut off. Numbers and random tokens in " +
 			"paths are grouped as {id}, and IPv6 clients by /64. Estimates are marked with ~.",

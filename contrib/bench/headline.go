@@ -33,8 +33,8 @@ type headlineRow struct {
 
 var headlineLayouts = []struct{ title, row, metric string }{
 	{"One agent, static servers", siteRow, "cpu"},
-	{"Load balancer alone, forwarding to agents", siteAgentsRow, "front"},
-	{"Load balancer and members' agents", siteAgentsRow, "cpu"},
+	{"Front alone, forwarding to agents", siteAgentsRow, "front"},
+	{"Front and members' agents", siteAgentsRow, "cpu"},
 	{"Compression, against HAProxy's gzip", siteCompressRow, "cpu"},
 	{"Three identical hosts, against three HAProxies", siteHostsRow, "cpu"},
 }

@@ -141,7 +141,7 @@ func TestDefaultRun(t *testing.T) {
 	}
 	plain, front, both, compressed := h.Rows[0], h.Rows[1], h.Rows[2], h.Rows[3]
 	if front.CPU.Median >= both.CPU.Median {
-		t.Errorf("the load balancer costs %v alone and %v with its members", front.CPU, both.CPU)
+		t.Errorf("the front costs %v alone and %v with its members", front.CPU, both.CPU)
 	}
 	if compressed.Body > plain.Body*9/10 || compressed.HAProxyBody > plain.HAProxyBody*9/10 {
 		t.Errorf("a proxy did not compress:\n%s", &out)

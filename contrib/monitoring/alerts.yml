@@ -60,7 +60,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The agent at {{ $labels.instance }} is not responding"
-          description: If it is a load balancer, check that its clients can reach another one.
+          description: If it is a front, check that its clients can reach another one.
 
       - alert: BackhandMemberLost
         expr: time() - min by (job, farm, member) (backhand_member_out_timestamp_seconds{condition="lost"})

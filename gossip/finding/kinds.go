@@ -308,7 +308,7 @@ var (
 	})
 	RoutesDiffer = declare(Kind{
 		Name: "routes_differ",
-		Meaning: "Another load balancer has had different routes for the same site, or different sites " +
+		Meaning: "Another front has had different routes for the same site, or different sites " +
 			"at a shared address, for 30 s.",
 		Fix:     "Give both the same routes, or set `proxy.compare_routes = false` on one.",
 		IsEvent: true,
@@ -324,7 +324,7 @@ var (
 		Headline: "reports a shared address problem",
 		Meaning:  "A shared address has no holder or no standby, or cannot be configured.",
 		Fix: "Run `backhand addresses` on each balancer. See [high " +
-			"availability](../cluster.md#surviving-the-loss-of-a-load-balancer).",
+			"availability](../cluster.md#surviving-the-loss-of-a-front).",
 		FollowsLostHost: true,
 	})
 	Sitemap = declare(Kind{
@@ -340,7 +340,7 @@ var (
 	})
 	Split = declare(Kind{
 		Name:    "split",
-		Meaning: "A load balancer cannot apply or fetch the shares that `backhand split` has set.",
+		Meaning: "A front cannot apply or fetch the shares that `backhand split` has set.",
 		Fix:     "Run `backhand split`. See [traffic splitting](routes.md#traffic-splitting).",
 	})
 	Stalled = declare(Kind{

@@ -24,7 +24,7 @@ type Health struct {
 	// CheckRejection is the 4xx status that fails its check, or 0. It is 0 for 429.
 	CheckRejection uint16
 
-	// Pages is what its latest pages show: those of any load balancer, and serve.check_pages.
+	// Pages is what its latest pages show: those of any front, and serve.check_pages.
 	Pages HealthState
 	// FailsAlone is set if it passes its health check, but fails pages that another member serves.
 	FailsAlone bool

@@ -57,7 +57,7 @@ func (s *Snapshot) estimateDirectRequests(m *Member, sent float64, period time.D
 	}
 	all, hasFronts := s.countClients(f)
 	if !hasFronts && m.Service.Busy == 0 && m.Live.Chosen() == 0 {
-		return math.Inf(1) // another load balancer may send any number
+		return math.Inf(1) // another front may send any number
 	}
 	return max(busy, own/f.Share, all/float64(max(len(f.Candidates), 1)))
 }

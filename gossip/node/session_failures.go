@@ -131,7 +131,7 @@ func estimateSharedFailures(results []loggedPage, since int64) float64 {
 	return max(highest, failed/all)
 }
 
-// logBeat adds the member's last beat to its history, once. A load balancer whose few clients are
+// logBeat adds the member's last beat to its history, once. A front whose few clients are
 // all pinned to a broken member knows the other members only by their beats.
 func (m *Member) logBeat(now time.Time) {
 	s := m.Service

@@ -174,7 +174,7 @@
 // agent/internal/deploy/rollout defines. It is in any one part that has room, and is omitted if
 // empty. Agents that support it set bit 5 at offset 43 of the node block.
 //
-// Type 9 has digests of a load balancer's routes, in at most 700 bytes and in any one part that has
+// Type 9 has digests of a front's routes, in at most 700 bytes and in any one part that has
 // room. Its sites are divided into 64 buckets:
 //
 //	1  version of this value, 1

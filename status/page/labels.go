@@ -50,7 +50,7 @@ func (p page) BannerLevel() finding.Level {
 func spareCapacityText(f status.FarmFigures) string {
 	switch {
 	case f.Members == 0 && f.Rate > f.Errors:
-		return "Members are known only to other load balancers"
+		return "Members are known only to other fronts"
 	case f.CanServe == 0:
 		return "No member available"
 	case f.Spare == nil:

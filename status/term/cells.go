@@ -22,7 +22,7 @@ func rateCell(r status.Row, perSecond float64) string {
 	return status.FormatRate(perSecond)
 }
 
-// requestRateCell shows the requests that a member serves, or that a load balancer forwards.
+// requestRateCell shows the requests that a member serves, or that a front forwards.
 func requestRateCell(r status.Row) string {
 	if r.Farm == "" && r.Host != nil && r.Condition != status.Lost && r.State != status.Left {
 		return status.FormatRate(r.Host.Dispatched)

@@ -305,8 +305,8 @@ func writeVerdict(v *status.View, b *bufio.Writer, width int) {
 	if v.Abandoned > 0 {
 		errors += ", " + status.FormatRate(v.Abandoned) + " abandoned/s"
 	}
-	requests := status.FormatRate(v.Rate) + " requests/s at " + human.Plural(v.Fronts, "load balancer")
-	if v.Fronts == 0 { // it counts only load balancers that have traffic
+	requests := status.FormatRate(v.Rate) + " requests/s at " + human.Plural(v.Fronts, "front")
+	if v.Fronts == 0 { // it counts only fronts that have traffic
 		requests = "No recent requests"
 	}
 	tabular.WriteWrapped(b, requests+", "+errors, width)
@@ -316,7 +316,7 @@ func writeVerdict(v *status.View, b *bufio.Writer, width int) {
 // trafficTable shows the client traffic of each farm.
 func trafficTable(v *status.View) tabular.Table {
 	g := tabular.Table{Columns: []tabular.Column{
-		{Title: "TRAFFIC TO", Help: "client requests to a farm in the last 10 s, at all load balancers"},
+		{Title: "TRAFFIC TO", Help: "client requests to a farm in the last 10 s, at all fronts"},
 		{Title: "REQUESTS/S", AlignRight: true, DropPriority: 2},
 		{Title: "ERRORS/S", AlignRight: true},
 		{Title: "P50", AlignRight: true, DropPriority: 5},

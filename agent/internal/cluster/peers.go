@@ -24,7 +24,7 @@ type Peers struct {
 	Matching func(match func(*node.Node) bool) []*node.Node
 }
 
-// Callable returns the peers that accept calls, the busiest load balancers first.
+// Callable returns the peers that accept calls, the busiest fronts first.
 func (p Peers) Callable() []*node.Node {
 	all := p.Matching(IsCallable)
 	slices.SortFunc(all, func(a, b *node.Node) int { return cmp.Compare(b.Stats.Dispatched, a.Stats.Dispatched) })

@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// A starting load balancer asks a few peers at a time for their entries. It waits longer for a
+	// A starting front asks a few peers at a time for their entries. It waits longer for a
 	// table that needs several messages.
 	catchUpPeers      = 4
 	catchUpTimeout    = time.Second
@@ -104,7 +104,7 @@ func (t *SharedTable) callPeer(ctx context.Context, id node.ID, m replicated.Mes
 	return response, err
 }
 
-// CatchUp fetches the entries of a peer. It precedes the first client, so that a load balancer that
+// CatchUp fetches the entries of a peer. It precedes the first client, so that a front that
 // was away does not act on outdated entries.
 func (t *SharedTable) CatchUp() {
 	if t.tables.IsUpgrade {

@@ -12,7 +12,7 @@ import (
 // home page, and is below the timeout of a command from another host.
 const InquiryTimeout = 8 * time.Second
 
-// Inquire asks the members and load balancers whether this host may be drained, or with asksAll
+// Inquire asks the members and fronts whether this host may be drained, or with asksAll
 // every node. They count it as out until end is called.
 func (d *Deployer) Inquire(asksAll bool) (q rollout.Inquiry, end func()) {
 	setInquiry := func(active bool) {

@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	// trialMessage is the channel message that asks a load balancer for its trial.Report.
+	// trialMessage is the channel message that asks a front for its trial.Report.
 	trialMessage = "trial"
-	// maxTrialReporters limits the load balancers that are asked. The busiest come first.
+	// maxTrialReporters limits the fronts that are asked. The busiest come first.
 	maxTrialReporters = 32
 	// trialPollsPerBeat is how often they are asked.
 	trialPollsPerBeat  = 4
@@ -56,7 +56,7 @@ func (d *Deployer) isObserved(h *deployment) bool {
 func (d *Deployer) runTrial(ctx context.Context, h *deployment, round uint32) {
 	began, beat := time.Now(), min(d.opt.Config().Gossip.Interval, time.Second)
 	judge, pause := d.newTrialJudge(h, beat), beat/trialPollsPerBeat
-	// A load balancer's own report replaces what this agent has seen of its requests.
+	// A front's own report replaces what this agent has seen of its requests.
 	received := map[node.ID]trial.Report{}
 	othersNeedRepair := false
 	for d.continuesTrial(h, round) && pace.Sleep(ctx, pause) {

@@ -106,7 +106,7 @@ func (d *Deployer) narrowView(v rollout.View, h *deployment, s *node.Snapshot) *
 }
 
 // measureIdleness sets v.IdleAt and v.Connections from this host's last beat. Requests that keep
-// arriving, as on the only host, delay the program for v.Silence. That lets another load balancer
+// arriving, as on the only host, delay the program for v.Silence. That lets another front
 // notice the drain.
 func (d *Deployer) measureIdleness(h *deployment, self node.Node, s *node.Snapshot, v *rollout.View) {
 	older := map[string]int{}

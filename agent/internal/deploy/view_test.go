@@ -8,7 +8,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// During a deployment, a load balancer tells a draining member that it may proceed only after the
+// During a deployment, a front tells a draining member that it may proceed only after the
 // last request to that member has ended. An announce-only member cannot count requests itself.
 func TestFinishingIsAcknowledgedAfterTheLastRequest(t *testing.T) {
 	now := time.Now()

@@ -140,7 +140,7 @@ const (
 // databaseShare is the part of workload.waitShare that is spent in the shared database.
 const databaseShare = 0.7
 
-// isInService reports whether a load balancer with a health check would use the server.
+// isInService reports whether a front with a health check would use the server.
 func (s *modelServer) isInService() bool { return !s.absent.Load() && !s.down.Load() && !s.unhealthy }
 
 // applyFault reports whether the server's fault makes the request fail.

@@ -44,7 +44,7 @@ func TestWorkloadGeneratedSites(t *testing.T) {
 }
 
 // TestWorkloadGeneratedIdenticalHosts is like TestWorkloadGeneratedSites for hosts that are each
-// both load balancer and web server.
+// both front and web server.
 //
 //ci:slow
 func TestWorkloadGeneratedIdenticalHosts(t *testing.T) {

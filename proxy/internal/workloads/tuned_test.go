@@ -12,7 +12,7 @@ import (
 )
 
 // This file extends the model of leastconn with the settings of an operator who knows the servers:
-// true weights, maxconn with one queue per load balancer, and a health check of the application.
+// true weights, maxconn with one queue per front, and a health check of the application.
 // Static files have their own backend, and idempotent requests are retried after a 5xx.
 
 // throughput returns the seconds of work that a server can do per second.

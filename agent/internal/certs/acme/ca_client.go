@@ -377,9 +377,9 @@ func (s *orderSession) finalize(ctx context.Context, order protocol.Order, der [
 
 // remedies maps the error types of RFC 8555, section 6.7, to advice for the operator.
 var remedies = map[string]string{
-	protocol.ProblemTypeDNS:                     "point the name at the load balancers in public DNS, then reload",
-	protocol.ProblemTypeConnection:              "open port 80 on every address of the name, remove dead load balancers from DNS, then reload",
-	protocol.ProblemTypeUnauthorized:            "point every address of the name at a load balancer with the same acme.secret, then reload",
+	protocol.ProblemTypeDNS:                     "point the name at the fronts in public DNS, then reload",
+	protocol.ProblemTypeConnection:              "open port 80 on every address of the name, remove dead fronts from DNS, then reload",
+	protocol.ProblemTypeUnauthorized:            "point every address of the name at a front with the same acme.secret, then reload",
 	protocol.ProblemTypeCAA:                     "allow this CA in the name's CAA records, then reload",
 	protocol.ProblemTypeRateLimited:             "follow the CA's instructions, if any, or wait: the agent retries when the rate limit allows",
 	protocol.ProblemTypeUserActionRequired:      "follow the CA's instructions, then reload",

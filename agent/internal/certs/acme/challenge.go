@@ -11,7 +11,7 @@ import (
 var tokenPattern = regexp.MustCompile(`^[A-Za-z0-9_-]{22,256}$`)
 
 // Challenge returns the http-01 key authorization. It returns "" for an unmanaged host or invalid
-// token, and while no load balancer can be ordering for host: the challenge then belongs to another
+// token, and while no front can be ordering for host: the challenge then belongs to another
 // ACME client, such as certbot on a web server.
 func (m *Manager) Challenge(host, token string) string {
 	s := m.settings.Load()
@@ -39,7 +39,7 @@ func (r *record) expectsChallenge() bool {
 		(r.attempts.Failures > 0 && now.Before(r.attempts.Next))
 }
 
-// mayMissOrders reports whether a load balancer with the same account could order without this node
+// mayMissOrders reports whether a front with the same account could order without this node
 // being notified. m.mu must be held.
 func (m *Manager) mayMissOrders(s *activeSettings) bool {
 	if !s.sharingEnabled() {

@@ -92,7 +92,7 @@ certificates = ["auto"]
 max_body = "100B"
 `
 
-// balancerLab is a set of real load balancer agents on lab hosts 1 to 4. Their node IDs
+// balancerLab is a set of real front agents on lab hosts 1 to 4. Their node IDs
 // increase with the host number.
 type balancerLab struct {
 	t            *testing.T

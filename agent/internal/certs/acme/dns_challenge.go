@@ -199,7 +199,7 @@ func (m *Manager) saveTXTRecords() {
 	m.write(txtFile)
 }
 
-// dnsFindings reports leftover records, and names that no load balancer can order. m.mu must be
+// dnsFindings reports leftover records, and names that no front can order. m.mu must be
 // held.
 func (m *Manager) dnsFindings(s *activeSettings) (problems []finding.Finding) {
 	for _, t := range m.txtRecords {
@@ -213,8 +213,8 @@ func (m *Manager) dnsFindings(s *activeSettings) (problems []finding.Finding) {
 		if s.canOrder(name) || r.dueSince.IsZero() || time.Since(r.dueSince) < s.DiscoveryDelay || m.hasOrderingPeer(name) {
 			continue
 		}
-		problem := "a certificate for " + name + " is due, but no load balancer with DNS credentials shares it with this one"
-		const remedy = "set acme.dns.provider here, or on a load balancer with the same acme.secret and enforced keys"
+		problem := "a certificate for " + name + " is due, but no front with DNS credentials shares it with this one"
+		const remedy = "set acme.dns.provider here, or on a front with the same acme.secret and enforced keys"
 		return append(problems, finding.New(finding.Certificate, problem, remedy, time.Time{}))
 	}
 	return problems

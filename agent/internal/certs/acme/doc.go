@@ -1,5 +1,5 @@
-// Package acme obtains and renews certificates from a CA (RFC 8555) and shares them among the load
-// balancers of a cluster. There is no coordinator; a single load balancer runs the same code
+// Package acme obtains and renews certificates from a CA (RFC 8555) and shares them among the
+// fronts of a cluster. There is no coordinator; a single front runs the same code
 // without peers.
 //
 //	manager.go       the API for the agent: settings, certificates and reports
@@ -22,10 +22,10 @@
 //
 // # Design
 //
-//   - The account key is derived, not stored, so all load balancers have the same one without
+//   - The account key is derived, not stored, so all fronts have the same one without
 //     communicating. Each can answer an http-01 challenge by itself. Distributing tokens instead
 //     would make orders fail during a partition. A node passes challenges on to the web servers
-//     only while it knows that no load balancer is ordering.
+//     only while it knows that no front is ordering.
 //   - Each name has its own certificate, so a name that points elsewhere does not affect others.
 //   - A wildcard is a name like any other. Nodes exchange only the names that both have, so
 //     releases without wildcards ignore it. A node without DNS credentials is not in its queue.

@@ -23,7 +23,7 @@ const (
 	day  = 24 * time.Hour
 )
 
-// simCluster simulates load balancers and a CA in memory, on the synctest clock.
+// simCluster simulates fronts and a CA in memory, on the synctest clock.
 type simCluster struct {
 	t        *testing.T
 	settings Settings

@@ -81,7 +81,7 @@ func (s *activeSettings) canOrder(name string) bool { return !s.usesDNS[name] ||
 
 func (s *activeSettings) sharingEnabled() bool { return s.keys != nil && s.Secret != nil }
 
-// Manager manages the ACME certificates of one load balancer. It is safe for concurrent use.
+// Manager manages the ACME certificates of one front. It is safe for concurrent use.
 type Manager struct {
 	cfg          Config
 	newCA        func(*activeSettings) certAuthority

@@ -102,7 +102,7 @@ func (r *record) recordPrecheck(result outside.ChallengeResult, now time.Time) {
 // precheckFindings names the addresses that hold up orders, or that may be why orders have failed.
 // m.mu must be held.
 func (m *Manager) precheckFindings(s *activeSettings) (all []finding.Finding) {
-	const remedy = "point the name only at running load balancers, and open port 80; the agent then orders by itself"
+	const remedy = "point the name only at running fronts, and open port 80; the agent then orders by itself"
 	for _, name := range s.Names {
 		r := m.records[name]
 		if len(all) == maxPrecheckFindings || !s.needsPrecheck(name, r) || r.precheck.Problem == "" {

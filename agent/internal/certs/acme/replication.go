@@ -18,7 +18,7 @@ const (
 	maxSyncErrorBytes  = 256 << 10 // per message; further errors are shortened
 )
 
-// peer is another live load balancer.
+// peer is another live front.
 type peer struct {
 	node         *node.Node
 	wantedNames  map[string]bool // the names that it can order; nil before its first response
@@ -167,7 +167,7 @@ func (m *Manager) sendRecords(ctx context.Context, s *activeSettings, to *node.N
 }
 
 // ErrNotShared is returned by a node on which sharing is disabled.
-var ErrNotShared = errors.New("the node has no acme.secret: give all load balancers the same secret")
+var ErrNotShared = errors.New("the node has no acme.secret: give all fronts the same secret")
 
 // HandleSync responds to a message that a peer sent through Config.Send.
 func (m *Manager) HandleSync(from *node.Node, message []byte) ([]byte, error) {
@@ -267,7 +267,7 @@ func (m *Manager) mergeRecords(theirs syncList) (installed, behind bool) {
 func (m *Manager) parseReceived(name string, e syncEntry) *certificate {
 	c, err := e.Certificate.parse(name)
 	if err != nil || c.version != e.Version {
-		m.cfg.Log.Warn("received an unusable certificate from another load balancer",
+		m.cfg.Log.Warn("received an unusable certificate from another front",
 			"name", name, "err", err)
 		return nil
 	}
@@ -288,7 +288,7 @@ func (k *derivedKeys) openList(sealed []byte, context string) (l syncList, err e
 	text, ok := channel.Open(k.encryptionKey, sealed, context)
 	if !ok {
 		return nil, errors.New("acme.secret or acme.directory differs: " +
-			"use the same values on all load balancers")
+			"use the same values on all fronts")
 	}
 	err = json.Unmarshal(text, &l)
 	return l, err

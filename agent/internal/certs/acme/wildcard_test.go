@@ -26,7 +26,7 @@ func TestNodeWithoutDNSCredentialsReceivesCertificate(t *testing.T) {
 		w.useWildcard(nil)
 		w.start(1)
 		w.advance(time.Minute)
-		if _, problems := w.running[1].Report(); !strings.Contains(fmt.Sprint(problems), "no load balancer with DNS credentials") {
+		if _, problems := w.running[1].Report(); !strings.Contains(fmt.Sprint(problems), "no front with DNS credentials") {
 			w.t.Errorf("findings: %v", problems)
 		}
 		w.useWildcard(&dnszone.Solver{})

@@ -59,8 +59,8 @@ func (w *Detector) Findings(s *node.Snapshot, now time.Time) []finding.Finding {
 	return fileFindings(s, s.Clock(now), lastChange)
 }
 
-// fileFindings compares configurations among nodes with the same role, since a load
-// balancer's differs from a member's by design. If no configuration has a majority, hosts are
+// fileFindings compares configurations among nodes with the same role, since a
+// front's differs from a member's by design. If no configuration has a majority, hosts are
 // assumed to be configured individually and nothing is reported.
 func fileFindings(s *node.Snapshot, now, since time.Time) (out []finding.Finding) {
 	type role struct{ farms, traits string }

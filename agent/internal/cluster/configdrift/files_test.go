@@ -13,7 +13,7 @@ import (
 func TestConfigDriftFinding(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	// nodes creates a node for each configuration hash in a space-separated list. A hash that
-	// begins with "f" makes the node a load balancer.
+	// begins with "f" makes the node a front.
 	nodes := func(hashes string) (all []*node.Node) {
 		for i, h := range strings.Fields(hashes) {
 			n := &node.Node{
@@ -50,7 +50,7 @@ func TestConfigDriftFinding(t *testing.T) {
 		{"a file for each host", "1 2 3 4 5", ""},
 		{"half and half", "1 1 2 2", ""},
 		{"too few nodes to judge", "1 1 2", ""},
-		{"load balancers have a separate file", "1 1 1 1 f2 f2", ""},
+		{"fronts have a separate file", "1 1 1 1 f2 f2", ""},
 		{"one balancer of four", "1 f2 f2 f2 f3", "1 of 4 hosts that serve no farm"},
 		{"a label", "1 1 1 1 l2", ""},
 		{"a weight", "1 1 1 1 w2", ""},

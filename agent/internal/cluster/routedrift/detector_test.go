@@ -11,7 +11,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// balancerPair simulates two load balancers that exchange one beat per second.
+// balancerPair simulates two fronts that exchange one beat per second.
 type balancerPair struct {
 	t    *testing.T
 	d    [2]Detector
@@ -30,7 +30,7 @@ func newBalancerPair(t *testing.T, a, b []Site) *balancerPair {
 
 func (p *balancerPair) reload(i int, sites []Site) { p.d[i].SetTable(NewTable(sites, false), p.now) }
 
-// run simulates the given number of seconds. For each of the two load balancers, it returns the
+// run simulates the given number of seconds. For each of the two fronts, it returns the
 // sites that it reports as having different routes.
 func (p *balancerPair) run(seconds int) (reported [2]string) {
 	for range seconds {
@@ -128,7 +128,7 @@ func TestThousandsOfSitesAreComparedWithinAMinute(t *testing.T) {
 	p.loss = 0.3
 	p.expect(60, "<x>")
 
-	// Give each load balancer 1,000 sites that the other lacks, so that every hash bucket differs
+	// Give each front 1,000 sites that the other lacks, so that every hash bucket differs
 	// between them.
 	own := func(prefix, more string) []Site {
 		return slices.Concat(manySites("s", 3000), manySites(prefix, 1000), parseSites(more))

@@ -24,7 +24,7 @@ func routeTable(cfg *config.Config) *Table {
 	}
 	type outline struct{ scope, order, text string }
 	bySite, isMember := map[string][]outline{}, false
-	// Load balancers that have one of these in common have the same default site.
+	// Fronts that have one of these in common have the same default site.
 	var signs []string
 	for _, r := range cfg.Route {
 		o := outline{scope: fmt.Sprint(r.Path, len(r.Listen) > 0, len(r.Files) > 0), text: describeRoute(cfg, r)}
@@ -60,7 +60,7 @@ func routeTable(cfg *config.Config) *Table {
 		}
 		sites = append(sites, site)
 	}
-	// Load balancers that share an address get the same requests, so they need the same sites.
+	// Fronts that share an address get the same requests, so they need the same sites.
 	names := fmt.Appendf(nil, "%q", slices.Sorted(maps.Keys(bySite)))
 	for _, addr := range cfg.Addresses.Shared {
 		sites = append(sites, Site{Name: siteListPrefix + addr.String(), Routes: names})

@@ -1,6 +1,6 @@
-// Package routedrift finds the sites for which two load balancers have different routes.
+// Package routedrift finds the sites for which two fronts have different routes.
 //
-// Each load balancer divides its sites into buckets, and announces one digest per bucket in every
+// Each front divides its sites into buckets, and announces one digest per bucket in every
 // beat. While a bucket differs from a peer's, its beats also carry the digests of the sites in it,
 // a page at a time. The size of a beat therefore does not depend on the number of sites.
 package routedrift
@@ -58,7 +58,7 @@ type summary struct {
 	buckets  [numBuckets]uint16
 }
 
-// Table is the immutable list of one load balancer's sites.
+// Table is the immutable list of one front's sites.
 type Table struct {
 	summary
 	entries []entry  // sorted by key

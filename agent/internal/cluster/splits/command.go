@@ -31,7 +31,7 @@ const (
 type splitQuery struct {
 	Route   string              `json:"route"`             // "" for all
 	Changes []replicated.Record `json:"changes,omitempty"` // to apply first
-	// UsedFor is a split that has the name Route on some load balancer; see releaseName.
+	// UsedFor is a split that has the name Route on some front; see releaseName.
 	UsedFor route.Split `json:"used_for,omitempty"`
 }
 
@@ -100,8 +100,8 @@ func (s *Overrides) answer(q splitQuery) (splitAnswer, error) {
 	return out, nil
 }
 
-// checkMembers rejects shares with which a load balancer would have no member for the route. A
-// reset, for which shares is nil, applies the shares in each load balancer's file.
+// checkMembers rejects shares with which a front would have no member for the route. A
+// reset, for which shares is nil, applies the shares in each front's file.
 func checkMembers(route string, shares route.Split, responses []splitResponse) error {
 	for _, r := range responses {
 		next := shares
@@ -174,7 +174,7 @@ func listsFarms(file, shares route.Split) bool {
 	return file != nil
 }
 
-// checkCommand rejects a route or shares that fit no load balancer, as they are probably mistyped.
+// checkCommand rejects a route or shares that fit no front, as they are probably mistyped.
 func (s *Overrides) checkCommand(route string, shares route.Split, responses []splitResponse) error {
 	var routes, farms, failures []string
 	for _, r := range responses {
@@ -194,11 +194,11 @@ func (s *Overrides) checkCommand(route string, shares route.Split, responses []s
 	var problem string
 	switch suggestion := spelling.Nearest(route, routes); {
 	case len(farms) > 0:
-		problem = fmt.Sprintf("no load balancer has all of the farms %s in the split of route %q: "+
+		problem = fmt.Sprintf("no front has all of the farms %s in the split of route %q: "+
 			"choose among %s, or add the farm to route.split and reload",
 			strings.Join(shares.Farms(), ", "), route, strings.Join(slices.Compact(farms), ", "))
 	case len(routes) == 0:
-		problem = "no load balancer has a route with a split: " +
+		problem = "no front has a route with a split: " +
 			"write split = { web = 100, canary = 0 } in place of farm, and reload"
 	case suggestion != "":
 		problem = fmt.Sprintf("no route %q has a split (did you mean %q?)", route, suggestion)

@@ -10,13 +10,13 @@ import (
 	"backhand/proxy/route"
 )
 
-// This file lets a split command reach a route that only some load balancers have renamed.
+// This file lets a split command reach a route that only some fronts have renamed.
 
 // isSameSite reports whether two splits can be versions of one route: one has all farms of the
 // other.
 func isSameSite(a, b route.Split) bool { return listsFarms(a, b) || listsFarms(b, a) }
 
-// otherNames returns the names under which some load balancers have the route. It also returns
+// otherNames returns the names under which some fronts have the route. It also returns
 // queries that release the former names that another site uses.
 func otherNames(route string, responses []splitResponse) (names []string, releases []splitQuery) {
 	byName := map[string]splitQuery{}
@@ -43,7 +43,7 @@ func otherNames(route string, responses []splitResponse) (names []string, releas
 	return names[:min(len(names), maxFormerNames)], slices.Collect(maps.Values(byName))
 }
 
-// newNameOf returns the name that has replaced route on all load balancers that answered, or "".
+// newNameOf returns the name that has replaced route on all fronts that answered, or "".
 func newNameOf(route string, responses []splitResponse) (newName string) {
 	for _, r := range responses {
 		if r.Splits[route] != nil {
@@ -58,7 +58,7 @@ func newNameOf(route string, responses []splitResponse) (newName string) {
 	return newName
 }
 
-// askUnderAllNames is like askAll, but load balancers that have the route under another name appear
+// askUnderAllNames is like askAll, but fronts that have the route under another name appear
 // to have it under q.Route.
 func (s *Overrides) askUnderAllNames(ctx context.Context, q splitQuery, isEnough func(splitResponse) bool) []splitResponse {
 	responses := s.askAll(ctx, q, isEnough)

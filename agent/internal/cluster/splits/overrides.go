@@ -1,5 +1,5 @@
 // Package splits implements 'backhand split', which overrides the shares of a route's farms on all
-// load balancers.
+// fronts.
 //
 // These invariants hold:
 //
@@ -270,7 +270,7 @@ func (s *Overrides) Prepare(old, cfg *config.Config) (component.Change, error) {
 }
 
 // reportMaskedChanges reports new shares in the file that an override keeps from taking effect.
-// The override stays, because the load balancers would disagree until all have the new file.
+// The override stays, because the fronts would disagree until all have the new file.
 func (s *Overrides) reportMaskedChanges(old, cfg *config.Config) {
 	before := splitRoutes(old)
 	for label, r := range splitRoutes(cfg) {
@@ -287,7 +287,7 @@ func (s *Overrides) reportMaskedChanges(old, cfg *config.Config) {
 // Run implements [component.Component].
 func (s *Overrides) Run(ctx context.Context) { s.table.Replicate(ctx) }
 
-// AddStatus reports the overrides that this load balancer cannot apply or may have missed.
+// AddStatus reports the overrides that this front cannot apply or may have missed.
 func (s *Overrides) AddStatus(info *status.Info, now time.Time) {
 	routes := splitRoutes(s.opt.Config())
 	for _, label := range slices.Sorted(maps.Keys(routes)) {

@@ -13,7 +13,7 @@ import (
 )
 
 // Overrides are stored by route name, and the default name changes with a route's hosts and path.
-// So each load balancer recognizes its edited routes, and keeps the entries of their former and
+// So each front recognizes its edited routes, and keeps the entries of their former and
 // current names equal. That also serves agents that know only one of the names. A copy has the
 // version of its original, so it never replaces a later command.
 
@@ -111,7 +111,7 @@ func inheritOverrides(before, after []*trackedRoute) map[*trackedRoute]*trackedR
 	newNames := routesByName(after)
 	for old, r := range successors {
 		if r.Name != old.Name && oldNames[r.Name] != nil {
-			continue // load balancers with the old file use that entry for another route
+			continue // fronts with the old file use that entry for another route
 		}
 		former := slices.DeleteFunc(append([]string{old.Name}, old.Former...),
 			func(name string) bool { return newNames[name] != nil })

@@ -75,7 +75,7 @@ func TestOverrideFollowsEditOrWarns(t *testing.T) {
 
 func TestCommandsReachTheOtherNamesOfARoute(t *testing.T) {
 	file := route.Split{"blue": 100, "green": 0}
-	routes := []*trackedRoute{ // on three load balancers
+	routes := []*trackedRoute{ // on three fronts
 		{Name: "/", File: file},
 		{Name: "eu", File: file, Former: []string{"/"}},
 		{Name: "us", File: file, Former: []string{"/"}},

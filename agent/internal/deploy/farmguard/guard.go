@@ -208,7 +208,7 @@ func (g *Guard) canReplace(m, host *node.Member, isDeployment bool, now time.Tim
 	case m.Unfit() != "" || h.Has(node.FaultSilent) || FailsOwnRequests(m, host, now):
 		return false
 	case isQueued && g.hasRelease(host, m):
-		return true // load balancers may disagree about which of them needs the rollback more
+		return true // fronts may disagree about which of them needs the rollback more
 	case h.AllPages && !isQueued && !(isDeployment && g.isOnProbation(m, now)):
 		return host.Health(now).AllPages // m is no part of a rollout that this could block
 	}

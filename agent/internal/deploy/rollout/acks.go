@@ -25,7 +25,7 @@ func (h *Host) recordAcks(v *View) {
 }
 
 // dependsOn reports whether the step needs the acknowledgment of p. The steps of the queue include
-// the load balancers, so that the host is not drained in vain.
+// the fronts, so that the host is not drained in vain.
 func (h *Host) dependsOn(p *Peer, v *View) bool {
 	if p.Silent && h.Step > Running {
 		return false

@@ -22,8 +22,8 @@ const (
 	Stopped          // the program may start
 	Running          // the program has started
 	Checking         // waits for health checks
-	Introducing      // like Draining, until all load balancers know the new version
-	Returning        // is up, but keeps the turn until load balancers use it
+	Introducing      // like Draining, until all fronts know the new version
+	Returning        // is up, but keeps the turn until fronts use it
 	Failed           // stays out until an operator acts
 )
 

@@ -17,7 +17,7 @@ const (
 	expiryTicks = 40
 )
 
-// modelNode is a simulated agent. If it serves no farms, it is a load balancer.
+// modelNode is a simulated agent. If it serves no farms, it is a front.
 type modelNode struct {
 	name      string
 	farms     []string
@@ -48,7 +48,7 @@ type modelCluster struct {
 	busy     bool // origins have requests
 }
 
-// newCluster returns a load balancer n0 and members n1, n2 and so on, which know each other.
+// newCluster returns a front n0 and members n1, n2 and so on, which know each other.
 func newCluster(t *testing.T, seed uint64, farms ...[]string) *modelCluster {
 	c := &modelCluster{t: t, rand: rand.New(rand.NewPCG(seed, 0))}
 	for _, f := range append([][]string{nil}, farms...) {

@@ -26,10 +26,10 @@
 //
 // # Objections
 //
-// Beats do not show which members a load balancer can reach, or whose requests fail. So an agent
+// Beats do not show which members a front can reach, or whose requests fail. So an agent
 // adds a [Report] to its acknowledgment, and keeps it current until the program starts. A host with
 // an [Objection] takes no turn. If it has one already, it returns to service and queues again. It
-// does the same if it cannot finish draining because a load balancer is silent.
+// does the same if it cannot finish draining because a front is silent.
 //
 // A host needs every acknowledgment to leave its farms, but none to return to them.
 //

@@ -96,7 +96,7 @@ type View struct {
 	Peers       []Peer   // from Roster.Update, limited to Farms
 	Keys        bool     // keys are enforced
 	Alone       bool     // gossip is not configured
-	Own         Report   // of this host's agent, which may be a load balancer too
+	Own         Report   // of this host's agent, which may be a front too
 
 	// Silence is the time after which other agents consider this node silent.
 	Silence time.Duration
@@ -486,7 +486,7 @@ func (h *Host) findRetreat(v *View) Delay {
 		h.findBindingObjection(v, BadRelease, LastMember, SoleMember))
 }
 
-// isIdle reports whether the host has had no requests since all load balancers stopped using it.
+// isIdle reports whether the host has had no requests since all fronts stopped using it.
 func (h *Host) isIdle(v *View) bool {
 	tunnels := 0
 	for _, r := range h.currentReports(v) {

@@ -61,7 +61,7 @@ func TestFailureStopsWaitingHosts(t *testing.T) {
 }
 
 func TestSilentPeerBlocksUntilForgotten(t *testing.T) {
-	for _, silent := range []int{0, 2} { // a load balancer and a member
+	for _, silent := range []int{0, 2} { // a front and a member
 		c := newCluster(t, 1, web, web, web)
 		n, gone := c.nodes[1], c.nodes[silent]
 		gone.side = 1
@@ -214,7 +214,7 @@ func TestRepliesReachEveryToken(t *testing.T) {
 	}
 }
 
-// Load balancers of other vendors or of release 1.3 raise no objections.
+// Fronts of other vendors or of release 1.3 raise no objections.
 func TestDrainingHostReturnsWithoutAnObjection(t *testing.T) {
 	for _, step := range []Step{Draining, Stopping, Finishing, Stopped} {
 		c := newCluster(t, 1, web, web)

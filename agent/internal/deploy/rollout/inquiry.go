@@ -17,9 +17,9 @@ func (h *Host) SetInquiry(active bool, now time.Time) {
 
 // Inquiry holds the answers that have arrived so far.
 type Inquiry struct {
-	Complete bool // all live members and load balancers have decided
+	Complete bool // all live members and fronts have decided
 
-	// The objections of load balancers. Those that are undecided count as LastMember.
+	// The objections of fronts. Those that are undecided count as LastMember.
 	LastMember, SoleMember Delay
 
 	SharedFarms []string // the farms that have other members, whether or not they work

@@ -171,7 +171,7 @@ func (h *Host) describeWorseMembers() Delay {
 }
 
 // describeLastMember says which farm has no other member in service, according to the beats. That
-// also protects farms behind load balancers that send no reports.
+// also protects farms behind fronts that send no reports.
 func (h *Host) describeLastMember(v *View) Delay {
 	for _, farm := range v.Farms {
 		if h.Request.mayEmptyFarm() || (h.mayBeSoleMember() && !v.hasOtherMember(farm)) {
@@ -211,7 +211,7 @@ func (v *View) findFarmsWithoutSpare() (warnings []string) {
 	return warnings
 }
 
-// isSoleMemberConfirmed reports whether the load balancers know no other member either. Otherwise
+// isSoleMemberConfirmed reports whether the fronts know no other member either. Otherwise
 // the beats of other members may just not reach this host.
 func (h *Host) isSoleMemberConfirmed(v *View) bool {
 	knowsOthers := func(p Peer) bool { return p.Balancer && h.reports[p.ID].Objection != SoleMember }

@@ -114,7 +114,7 @@ func (c *modelCluster) checkSafety(seed uint64, maxOut int) {
 	for _, n := range c.nodes {
 		seen, listed := c.nodes[0].table[n.name]
 		for _, farm := range n.farms {
-			// A host also counts as out of service while the load balancer still considers it
+			// A host also counts as out of service while the front still considers it
 			// drained.
 			if n.host.Step.HasTurn() || n.host.Step == Failed || seen.peer.Drained {
 				out[farm]++

@@ -60,14 +60,14 @@ func (v *View) members() []Peer {
 	return slices.DeleteFunc(slices.Clone(v.Peers), func(p Peer) bool { return !p.isMember(v.Farms) })
 }
 
-// maySend reports whether p may send requests to this host. A silent load balancer may, because
+// maySend reports whether p may send requests to this host. A silent front may, because
 // the loss of beats says nothing about requests.
 func (p *Peer) maySend() bool { return !p.Left && ((!p.Silent && p.Proxies) || p.Balancer) }
 
 // maxAbsent limits the nodes that a roster keeps after the gossip table has dropped them.
 const maxAbsent = 1024
 
-// Roster remembers the members and load balancers of this host's farms, and rebooting nodes. Without
+// Roster remembers the members and fronts of this host's farms, and rebooting nodes. Without
 // it, a partition would look like a smaller farm after an hour or a restart. The zero value is empty.
 type Roster struct {
 	known  map[string]Identity

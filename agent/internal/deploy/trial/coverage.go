@@ -13,7 +13,7 @@ import (
 const (
 	// holdBeats is how long the next host waits before it drains, unless there is a doubt.
 	holdBeats = 1
-	// settleBeats lets all load balancers begin to use the host, and report the first requests that
+	// settleBeats lets all fronts begin to use the host, and report the first requests that
 	// hang. Until then, a page that hangs looks like a page that gets no requests.
 	settleBeats = 4
 	// minPeriodBeats of counting show which pages are in regular use.

@@ -1,8 +1,8 @@
-// Package dnsfailover keeps the A and AAAA records of the load balancers true.
+// Package dnsfailover keeps the A and AAAA records of the fronts true.
 //
 // There is no leader, and the zone is the only shared state. Each host probes the public addresses
-// of the others, reads each record set, and decides alone. That is safe because any live load
-// balancer serves the whole site, a host that was removed by mistake adds itself again, and no
+// of the others, reads each record set, and decides alone. That is safe because any live
+// front serves the whole site, a host that was removed by mistake adds itself again, and no
 // write can empty a set.
 //
 //	decide.go    the rules, as a pure function of a history

@@ -249,7 +249,7 @@ func (b *ClaimTable) Status(a netip.Addr, now time.Time) (s AddressStatus) {
 			s.Spares = append(s.Spares, id)
 		}
 	}
-	s.Remedy = "on each load balancer that is neither holder nor standby, start backhand and restart " +
+	s.Remedy = "on each front that is neither holder nor standby, start backhand and restart " +
 		"'backhand addresses' (backhand-addresses.service); if that does not help, run 'backhand doctor'"
 	switch _, hasManager := b.claims[b.self]; {
 	case hasManager && b.localErrors[a] != "":
@@ -259,7 +259,7 @@ func (b *ClaimTable) Status(a netip.Addr, now time.Time) (s AddressStatus) {
 		s.Problem = fmt.Sprintf("no node holds the shared address %v", a)
 	case len(s.Holders)+len(s.Spares) == 1:
 		s.Problem = fmt.Sprintf("the shared address %v has no standby", a)
-		s.Remedy += "; to keep only one load balancer, make the address permanent as described " +
+		s.Remedy += "; to keep only one front, make the address permanent as described " +
 			"in cluster.md in the manual"
 		if unable {
 			s.Remedy = "a standby reaches no member or is cut off from the clients: " +

@@ -305,11 +305,11 @@ func (m *Manager) report() Report {
 		case !slices.Contains(m.view.Shared, a.Addr):
 			continue // the agent has not reloaded yet
 		case r.CutOff:
-			r.Troubles[a.Addr] = "this host is cut off: other hosts reply to another load balancer, " +
+			r.Troubles[a.Addr] = "this host is cut off: other hosts reply to another front, " +
 				"but none replies on " + m.links.cutOff
 		case a.conflictMAC != "":
 			r.Troubles[a.Addr] = fmt.Sprintf("in use by %s, which is not a known node: "+
-				"remove the address from that host or, if it is a load balancer, run 'backhand doctor'",
+				"remove the address from that host or, if it is a front, run 'backhand doctor'",
 				a.conflictMAC)
 		}
 		r.Able = append(r.Able, a.Addr)

@@ -172,7 +172,7 @@ func (f *farm) takeDueNote(now time.Time, inTrouble bool) []byte {
 	if now.Sub(f.troubledAt) > noteTimeout {
 		return nil
 	}
-	// While a page keeps failing here, its success at another load balancer proves nothing.
+	// While a page keeps failing here, its success at another front proves nothing.
 	for _, k := range slices.Sorted(maps.Keys(f.Failing)) {
 		switch p := f.Failing[k]; {
 		case p.isOnlyPage:

@@ -63,7 +63,7 @@ func (f *farm) watchMembers(s *node.Snapshot, members *node.Farm, origin *health
 		origin.Health.CheckSoon()
 	}
 	// As a last resort, the origin gets its visitors although its check hangs. Otherwise it must
-	// not wait long for the next one. Other load balancers have no last resort.
+	// not wait long for the next one. Other fronts have no last resort.
 	isTurnedAway := func(t node.Traffic) bool { return t.Reason == "empty" || t.Reason == "hold" }
 	checkHangs := origin.CheckHangs()
 	if checkHangs && (self.Node.AnnounceOnly || !standsForFarm(members, now) || hasTraffic(s, members.Name, now, isTurnedAway)) {
@@ -72,7 +72,7 @@ func (f *farm) watchMembers(s *node.Snapshot, members *node.Farm, origin *health
 	f.isWaiting.Store(checkHangs || origin.PageHangs())
 }
 
-// hasTraffic reports whether any load balancer announces such requests for the farm.
+// hasTraffic reports whether any front announces such requests for the farm.
 func hasTraffic(s *node.Snapshot, farm string, now time.Time, matches func(node.Traffic) bool) bool {
 	return slices.ContainsFunc(s.Nodes, func(n *node.Node) bool {
 		return !n.IsSilent(now) && slices.ContainsFunc(n.Traffic, func(t node.Traffic) bool { return t.Farm == farm && matches(t) })

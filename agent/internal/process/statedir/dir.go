@@ -4,7 +4,7 @@
 //
 // These invariants hold:
 //
-//   - A load balancer works without a disk. Unreadable files count as missing, and the only fatal
+//   - A front works without a disk. Unreadable files count as missing, and the only fatal
 //     error is a directory that another agent has locked. Without a directory nothing is saved, and
 //     each start gets a new ID.
 //   - Writes hold the mutex until the disk responds. Beats need only [Dir.ID] and [Dir.BootNumber],

@@ -92,7 +92,7 @@ func (c *Component) CollectErrors(ctx context.Context, q control.FailureQuery) (
 	return MergeFailures(q, replies, time.Now()), nil
 }
 
-// CollectTop returns the leading paths and clients of all load balancers that can be reached.
+// CollectTop returns the leading paths and clients of all fronts that can be reached.
 func (c *Component) CollectTop(ctx context.Context, q control.TopQuery) (control.TopReport, error) {
 	return MergeTop(q, collectReplies(ctx, &c.opt, topMessage, q, c.answerTop)), nil
 }

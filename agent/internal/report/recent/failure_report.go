@@ -15,15 +15,15 @@ type Reply[T any] struct {
 	control.QueriedHost
 	Answer   T
 	Received time.Time
-	// IsFront is true if the host may be a load balancer.
+	// IsFront is true if the host may be a front.
 	IsFront bool
 }
 
 // MergeFailures combines the replies to q into one entry per request.
 //
-// A member's record without a load balancer's usually belongs to a request that was retried with
-// success. It is therefore listed only if a load balancer did not answer, or if q asks for a
-// particular request or for everything, and no load balancer has omitted any.
+// A member's record without a front's usually belongs to a request that was retried with
+// success. It is therefore listed only if a front did not answer, or if q asks for a
+// particular request or for everything, and no front has omitted any.
 func MergeFailures(q control.FailureQuery, replies []Reply[FailureAnswer], now time.Time) control.FailureReport {
 	var report control.FailureReport
 	var all, hops []control.Failure

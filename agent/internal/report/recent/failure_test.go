@@ -140,7 +140,7 @@ func TestMergeFailures(t *testing.T) {
 	}
 	replies = append(replies, Reply[FailureAnswer]{QueriedHost: control.QueriedHost{Name: "lb3", Problem: "silent"}, IsFront: true})
 	if got := listIDs(MergeFailures(control.FailureQuery{}, replies, now).Failures); got != withHops {
-		t.Errorf("without a load balancer's answer: got %q", got)
+		t.Errorf("without a front's answer: got %q", got)
 	}
 }
 

@@ -44,7 +44,7 @@ func (r *Recorder) Record(o *proxy.Outcome) {
 	if c != succeeded {
 		r.failures[c].add(o, start)
 	}
-	if !o.Hop { // the load balancer counts the request
+	if !o.Hop { // the front counts the request
 		r.traffic.add(o, c, start+o.Took)
 	}
 }

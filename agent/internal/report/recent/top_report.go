@@ -35,7 +35,7 @@ func addRow(r *control.TopRow, o control.TopRow, seconds float64) {
 }
 
 // TopAnswer is one agent's answer to a control.TopQuery. It has all rows, because a path can lead in the
-// cluster without leading on any load balancer.
+// cluster without leading on any front.
 type TopAnswer struct {
 	Seconds   float64          `json:"seconds"`
 	Estimated bool             `json:"estimated"`

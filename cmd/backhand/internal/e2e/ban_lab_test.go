@@ -12,7 +12,7 @@ import (
 	"backhand/gossip/gossiptest/lab"
 )
 
-// Bans must work although each of three load balancers loses 20% of its datagrams. A ban must be in
+// Bans must work although each of three fronts loses 20% of its datagrams. A ban must be in
 // force as soon as the command succeeds, and must reach a host that starts later. A host that
 // missed an unban must not bring the ban back.
 func TestBansWithPacketLoss(t *testing.T) {

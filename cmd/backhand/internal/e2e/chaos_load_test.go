@@ -49,12 +49,12 @@ type chaosResult struct {
 	status        int    // 0 if no response headers arrived
 	err           error  // the failure; with a status, the body was cut off
 	mismatch      string // set if the response is another request's, or is truncated but looks complete
-	proxyResponse string // the load balancer's own response, if any
+	proxyResponse string // the front's own response, if any
 }
 
 func (r *chaosResult) target() string { return r.kind.path + "&" + r.id }
 
-// chaosLoad sends all kinds of requests to the load balancer.
+// chaosLoad sends all kinds of requests to the front.
 type chaosLoad struct {
 	host    *lab.Host
 	addr    string
@@ -106,7 +106,7 @@ func (l *chaosLoad) finish() []chaosResult {
 }
 
 // chaosClient sends requests on its own connections. It never retries, because that would hide
-// requests that the load balancer loses.
+// requests that the front loses.
 type chaosClient struct {
 	load *chaosLoad
 	kind string

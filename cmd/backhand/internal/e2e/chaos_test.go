@@ -19,7 +19,7 @@ import (
 	"backhand/status"
 )
 
-// chaosCluster is a cluster of a load balancer and three members with one origin each. Tests
+// chaosCluster is a cluster of a front and three members with one origin each. Tests
 // inject faults while all kinds of requests pass through the cluster.
 type chaosCluster struct {
 	*labCluster
@@ -134,7 +134,7 @@ func (c *chaosCluster) runLoadFor(d time.Duration) {
 	}
 }
 
-// waitForRecovery waits until the load balancer sees the member as up, and then a little longer.
+// waitForRecovery waits until the front sees the member as up, and then a little longer.
 func (c *chaosCluster) waitForRecovery(h *lab.Host) {
 	c.t.Helper()
 	c.waitFor(c.t, map[string]status.State{h.Name: "up"})
@@ -184,7 +184,7 @@ func TestChaos(t *testing.T) {
 	c.lab.Heal(a.Number)
 	c.waitForRecovery(a)
 
-	story.record("the load balancer is reloaded five times")
+	story.record("the front is reloaded five times")
 	for range 5 {
 		if err := c.agents[c.front.Name].Signal(syscall.SIGHUP); err != nil {
 			t.Fatal(err)
@@ -281,7 +281,7 @@ func (c *chaosCluster) checkResults(story *faultTimeline, results []chaosResult)
 		}
 		counts[outcome]++
 		if counts[outcome] <= 10 && strings.ToUpper(outcome) == outcome {
-			c.t.Errorf("%s: %s (%s), %s, for %v: %d %q, %v %s\nthe load balancer's log: %+v", outcome, r.kind.name, r.clientKind, story.faultAt(r.at),
+			c.t.Errorf("%s: %s (%s), %s, for %v: %d %q, %v %s\nthe front's log: %+v", outcome, r.kind.name, r.clientKind, story.faultAt(r.at),
 				r.end.Sub(r.at).Round(time.Millisecond), r.status, r.proxyResponse, r.err, r.mismatch, log[r.target()])
 		}
 	}
@@ -294,7 +294,7 @@ func (c *chaosCluster) checkResults(story *faultTimeline, results []chaosResult)
 	}
 }
 
-// chaosLogEntry is the load balancer's log entry for a request.
+// chaosLogEntry is the front's log entry for a request.
 type chaosLogEntry struct {
 	Target, Member, Reason, Error string
 	Status, Attempts, Refusals    int

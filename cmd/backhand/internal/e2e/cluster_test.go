@@ -22,7 +22,7 @@ import (
 	"backhand/status"
 )
 
-// labCluster is a typical small cluster on lab hosts: a dedicated load balancer, two hosts with
+// labCluster is a typical small cluster on lab hosts: a dedicated front, two hosts with
 // Apache and mod_php, and one with nginx. All four run the agent.
 type labCluster struct {
 	t       *testing.T
@@ -122,7 +122,7 @@ func (c *labCluster) client() *lab.Host { return c.visitor }
 
 func (c *labCluster) url(path string) string { return "http://" + c.front.Addr.String() + path }
 
-// view returns the load balancer's view of the cluster, as shown on its status page.
+// view returns the front's view of the cluster, as shown on its status page.
 func (c *labCluster) view(t *testing.T) (v status.View) {
 	t.Helper()
 	res, err := c.client().HTTPClient(t).Get(c.url("/backhand/view.json"))
@@ -140,7 +140,7 @@ func (c *labCluster) view(t *testing.T) (v status.View) {
 	return v
 }
 
-// waitFor waits until the load balancer sees the members in the given states.
+// waitFor waits until the front sees the members in the given states.
 func (c *labCluster) waitFor(t *testing.T, want map[string]status.State) {
 	t.Helper()
 	lab.Eventually(t, 15*time.Second, func() error {
@@ -152,7 +152,7 @@ func (c *labCluster) waitFor(t *testing.T, want map[string]status.State) {
 		}
 		for name, state := range want {
 			if seen[name] != state {
-				return fmt.Errorf("the load balancer sees %v, want %v", seen, want)
+				return fmt.Errorf("the front sees %v, want %v", seen, want)
 			}
 		}
 		return nil
@@ -174,7 +174,7 @@ type loadResult struct {
 	err    error
 }
 
-// startLoad sends requests from the client's host through the load balancer, a few at a time, until
+// startLoad sends requests from the client's host through the front, a few at a time, until
 // it is stopped.
 func (c *labCluster) startLoad(t *testing.T, methods ...string) *loadRun {
 	ctx, cancel := context.WithCancel(t.Context())
@@ -538,7 +538,7 @@ allow = ["127.0.0.0/8", "10.58.4.0/24"]
 				return nil
 			}
 		}
-		return fmt.Errorf("the load balancer does not see %s or its workers", h.Name)
+		return fmt.Errorf("the front does not see %s or its workers", h.Name)
 	})
 	res, err := l.Host(3).HTTPClient(t).Get(c.url("/whoami.php"))
 	if err != nil {

@@ -32,7 +32,7 @@ const (
 	deployGrace   = 500 * time.Millisecond
 )
 
-// deployCluster is two load balancers and four members. The agents of the last load balancer and of
+// deployCluster is two fronts and four members. The agents of the last front and of
 // the last two members are of the previous release. Each member's application is an HTTP handler in
 // the test process. It serves the version that is written in a file, and fails while that is empty.
 type deployCluster struct {
@@ -44,7 +44,7 @@ type deployCluster struct {
 	visits   int
 }
 
-// deployRoutes holds the load balancers' routes, which avoid settings that would hide a failed
+// deployRoutes holds the fronts' routes, which avoid settings that would hide a failed
 // member from the test. The byAge limit is high because a busy machine delays beats.
 const deployRoutes = `
 [[route]]
@@ -163,7 +163,7 @@ func (c *deployCluster) startApplication(h *lab.Host) {
 	c.t.Cleanup(func() { server.Close() })
 }
 
-// startVisitors generates load and watches the load balancers until stop is called.
+// startVisitors generates load and watches the fronts until stop is called.
 func (c *deployCluster) startVisitors() (stop func()) {
 	ctx, cancel := context.WithCancel(c.t.Context())
 	var wg sync.WaitGroup
@@ -198,7 +198,7 @@ func (c *deployCluster) startVisitors() (stop func()) {
 	return func() { cancel(); wg.Wait() }
 }
 
-// loadPage gets a page from one load balancer and, a little later, its asset from the other.
+// loadPage gets a page from one front and, a little later, its asset from the other.
 func (c *deployCluster) loadPage(client *http.Client, first, second *lab.Host) {
 	began := time.Now()
 	version, err := c.fetch(client, http.MethodGet, first, "/")
@@ -277,7 +277,7 @@ func (c *deployCluster) wantExit(code int, text string, processes ...*lab.Proces
 	}
 }
 
-// wantVersion checks that all members serve the version, and that all load balancers know it.
+// wantVersion checks that all members serve the version, and that all fronts know it.
 func (c *deployCluster) wantVersion(version string) {
 	c.t.Helper()
 	for _, front := range c.fronts {
@@ -375,7 +375,7 @@ func (c *deployCluster) deployWithKills() {
 	c.waitForState(victim, status.Up)
 }
 
-// waitForState waits until the member and the load balancers agree on its state.
+// waitForState waits until the member and the fronts agree on its state.
 func (c *deployCluster) waitForState(member *lab.Host, state status.State) {
 	c.t.Helper()
 	for _, h := range append([]*lab.Host{member}, c.fronts...) {

@@ -144,7 +144,7 @@ func (s *recipeSite) startVisitors() {
 }
 
 // postForRelease returns the release that responds to a request. A POST is never retried, so the
-// load balancer cannot hide a failure.
+// front cannot hide a failure.
 func postForRelease(client *http.Client, url string) (string, error) {
 	res, err := client.Post(url, "", nil)
 	if err != nil {

@@ -21,7 +21,7 @@ import (
 
 const sharedV4, sharedV6 = "10.58.4.100", "fd00:58:4::100"
 
-// twoBalancers is a lab in which hosts 1 and 2 are load balancers, 3 is a web server with an agent
+// twoBalancers is a lab in which hosts 1 and 2 are fronts, 3 is a web server with an agent
 // and 4 is a client.
 type twoBalancers struct {
 	*lab.Lab
@@ -134,7 +134,7 @@ func (b *twoBalancers) waitUntilServed(address string) {
 	lab.Eventually(b.t, time.Minute, func() error { return b.get(address, time.Second) })
 }
 
-// The holders helper returns the numbers of the load balancers that have the address on a network
+// The holders helper returns the numbers of the fronts that have the address on a network
 // interface.
 func (b *twoBalancers) holders(address string) (all []int) {
 	for i := 1; i <= 2; i++ {
@@ -146,8 +146,8 @@ func (b *twoBalancers) holders(address string) (all []int) {
 	return all
 }
 
-// waitForHolder waits until the load balancer numbered want is the only one that has the address,
-// and serves on it. If want is 0, either load balancer will do. It returns the holder's number.
+// waitForHolder waits until the front numbered want is the only one that has the address,
+// and serves on it. If want is 0, either front will do. It returns the holder's number.
 func (b *twoBalancers) waitForHolder(want int, address string) (holder int) {
 	b.t.Helper()
 	lab.Eventually(b.t, time.Minute, func() error {
@@ -242,7 +242,7 @@ func testAddressInUse(t *testing.T) {
 	b.waitForHolder(2, sharedV4)
 	b.waitForHolder(2, sharedV6)
 	if strings.Contains(first.Output(), "acquired shared address") {
-		t.Error("the other load balancer acquired an address")
+		t.Error("the other front acquired an address")
 	}
 }
 
@@ -271,7 +271,7 @@ func (b *twoBalancers) startDNS() func(command string) string {
 	}
 }
 
-// firstInDNS returns the number of the load balancer that a client reaches when it connects by host
+// firstInDNS returns the number of the front that a client reaches when it connects by host
 // name.
 func firstInDNS(client func(string) string) int {
 	if client("curl -s -o /dev/null -w '%{remote_ip}' www.example.com") == "10.58.4.1" {
@@ -288,6 +288,6 @@ func testARecordsRecipe(t *testing.T) {
 	signalAll(first, syscall.SIGKILL)
 	<-first.Done()
 	if out := client("curl -sv www.example.com"); !strings.Contains(out, "refused") || !strings.Contains(out, "hello") {
-		t.Errorf("curl does not fail over from the dead load balancer to the other:\n%s", out)
+		t.Errorf("curl does not fail over from the dead front to the other:\n%s", out)
 	}
 }

@@ -100,7 +100,7 @@ func TestMeasureFailover(t *testing.T) {
 	}
 }
 
-// TestMeasureYield measures how long a load balancer that can no longer serve requests keeps its
+// TestMeasureYield measures how long a front that can no longer serve requests keeps its
 // shared address.
 func TestMeasureYield(t *testing.T) {
 	lab.Need(t, "root")

@@ -53,7 +53,7 @@ func testReturnToOneBalancer(t *testing.T) {
 	reload(1, shared+"interface = 'eth0'\n", "--strict", exitOK, "reloaded")
 	b.waitForListing(1, sharedV6+": holder: host1")
 
-	b.mustRun(1, "sh", "-ec", manualBlock(t, "cluster.md#Going back to one load balancer", "sh"))
+	b.mustRun(1, "sh", "-ec", manualBlock(t, "cluster.md#Going back to one front", "sh"))
 	for _, a := range []string{sharedV4, sharedV6} {
 		b.waitForListing(1, a+": the address is already configured on this host")
 	}

@@ -26,7 +26,7 @@ import (
 // faults. A member is dropped after six intervals without a beat.
 const faultBeat = 250 * time.Millisecond
 
-// faultCluster is a load balancer and three members that use gossip keys and are under load. Two
+// faultCluster is a front and three members that use gossip keys and are under load. Two
 // more hosts send unwanted traffic: the insider has an address in gossip.accept but no key, and the
 // stranger is in another network.
 type faultCluster struct {
@@ -207,7 +207,7 @@ func (c *faultCluster) lastSlowRetry(from, to time.Time) (last time.Time) {
 	return last
 }
 
-// cpuTime returns the CPU time that the load balancer's agent has used.
+// cpuTime returns the CPU time that the front's agent has used.
 func (c *faultCluster) cpuTime() time.Duration {
 	c.t.Helper()
 	return processCPUTime(c.t, c.agents[c.front.Name])
@@ -298,7 +298,7 @@ func TestFaults(t *testing.T) {
 func TestFloods(t *testing.T) {
 	c := startFaultCluster(t)
 	defer c.logSummary()
-	// Only the load balancer gets the flood. Delivering it to the other agents too would overload
+	// Only the front gets the flood. Delivering it to the other agents too would overload
 	// the machine.
 	shielded := append([]*lab.Host{c.visitor}, c.members...)
 	forEachHost(shielded, func(h *lab.Host) { h.Shield(c.insider.Addr); h.Shield(c.outsider.Addr) })
@@ -323,14 +323,14 @@ func TestFloods(t *testing.T) {
 	forEachHost(shielded, (*lab.Host).Clear)
 	v := c.view(t)
 	if v.Nodes != 1+len(c.members) {
-		t.Errorf("the load balancer knows %d nodes, want %d", v.Nodes, 1+len(c.members))
+		t.Errorf("the front knows %d nodes, want %d", v.Nodes, 1+len(c.members))
 	}
 	crowd := c.newFakeNodes(1000)
 	crowd.begin()
 	defer crowd.end()
 	lab.Eventually(t, 10*time.Second, func() error {
 		if n := c.view(t).Nodes; n < 1000 {
-			return fmt.Errorf("the load balancer knows %d nodes, want at least 1000", n)
+			return fmt.Errorf("the front knows %d nodes, want at least 1000", n)
 		}
 		return nil
 	})

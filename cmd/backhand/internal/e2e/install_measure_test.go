@@ -40,8 +40,8 @@ func bootDebian(t *testing.T, h *lab.Host, bring string) func(script, input stri
 	}
 }
 
-// TestMeasureInstall turns three clean hosts into a cluster that survives the loss of a load
-// balancer, and then upgrades it.
+// TestMeasureInstall turns three clean hosts into a cluster that survives the loss of a
+// front, and then upgrades it.
 func TestMeasureInstall(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(*debian, "etc/debian_version")); err != nil {
 		t.Fatalf("want -debian DIR: %v", err)

@@ -23,7 +23,7 @@ import (
 // apacheGroup is the multicast group to which Apache sends its heartbeats in these tests.
 const apacheGroup = "239.0.1.1:27999"
 
-// newHeartbeatLab creates a lab with a load balancer, the given number of members and a
+// newHeartbeatLab creates a lab with a front, the given number of members and a
 // client host. It starts no agents.
 func newHeartbeatLab(t *testing.T, members int) *labCluster {
 	l := lab.New(t, members+2)
@@ -89,7 +89,7 @@ func (c *labCluster) countByServer(t *testing.T, url string, n int) map[string]i
 	return by
 }
 
-// rowsAt returns the rows of the load balancer's status page for an address and port.
+// rowsAt returns the rows of the front's status page for an address and port.
 func (c *labCluster) rowsAt(t *testing.T, addr string) (out []status.Row) {
 	t.Helper()
 	for _, r := range c.view(t).Rows {
@@ -152,7 +152,7 @@ allow = ["127.0.0.0/8", "10.58.4.0/24"]
 			if len(rows) == 1 && holds(rows[0]) {
 				return nil
 			}
-			return fmt.Errorf("%s: the load balancer sees %+v", what, rows)
+			return fmt.Errorf("%s: the front sees %+v", what, rows)
 		})
 	}
 	wait("Apache is an untrusted member", func(r status.Row) bool {

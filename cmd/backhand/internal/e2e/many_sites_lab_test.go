@@ -50,7 +50,7 @@ name = "site%[1]d"
 member = [{ name = "app", url = "http://10.58.4.3:8080" }]
 `
 
-// manySitesLoad is a browser script that sends POSTs to all sites on both load balancers in a loop.
+// manySitesLoad is a browser script that sends POSTs to all sites on both fronts in a loop.
 // The origin responds with the site's header and the request body. window.served counts the
 // requests that used the expected protocol.
 const manySitesLoad = `
@@ -70,7 +70,7 @@ new PerformanceObserver(list => list.getEntries().filter(e => e.initiatorType ==
 })().catch(e => failure = String(e));
 ""`
 
-// Two load balancers serve thirty per-site files under one wildcard certificate to three browsers,
+// Two fronts serve thirty per-site files under one wildcard certificate to three browsers,
 // one for each HTTP version. No request may fail in a reload, a renewal or an upgrade.
 func TestManySitesUnderOneWildcard(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft", "knot", "chromium")

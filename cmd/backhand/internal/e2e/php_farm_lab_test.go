@@ -25,8 +25,8 @@ const assetsPerPage = 15
 
 var phpPagePaths = []string{"/index.php", "/shop/cart.php", "/blog/post.php"}
 
-// A host whose php-fpm has died still serves static files quickly, but that must not make the load
-// balancer send it more PHP requests. After a rolling deploy, all members must get requests again.
+// A host whose php-fpm has died still serves static files quickly, but that must not make the
+// front send it more PHP requests. After a rolling deploy, all members must get requests again.
 func TestPHPFarmSurvivesDeadFPMAndRollingDeploy(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft", "nginx", "php-fpm")
 	c := newHeartbeatLab(t, 4)
@@ -108,7 +108,7 @@ func TestPHPFarmSurvivesDeadFPMAndRollingDeploy(t *testing.T) {
 	if err := runLoop(1); err != nil {
 		t.Error(err)
 	}
-	// The first loop may be uneven: for a second or two, the load balancer trusts the load that the
+	// The first loop may be uneven: for a second or two, the front trusts the load that the
 	// members reported during the last page.
 	lab.Eventually(t, 30*time.Second, func() error { return runLoop(share * 9 / 10) })
 }

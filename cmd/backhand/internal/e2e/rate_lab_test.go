@@ -64,7 +64,7 @@ func writeLossyConfigs(t *testing.T, fronts []*lab.Host, transport string) (file
 	return files
 }
 
-// Three load balancers must enforce one shared rate limit, although each loses 20% of its
+// Three fronts must enforce one shared rate limit, although each loses 20% of its
 // datagrams. The test runs once for each gossip transport.
 func TestSharedRateLimitWithPacketLoss(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft")

@@ -41,7 +41,7 @@ type packagedHost struct {
 	hasFailedDeploy bool
 }
 
-// packagedCluster has two load balancers with a shared address. They split a route between the farm
+// packagedCluster has two fronts with a shared address. They split a route between the farm
 // web (www1 and www2) and the farm canary, whose only member is an announcing host.
 type packagedCluster struct {
 	*lab.Lab

@@ -29,7 +29,7 @@ const loadInterval = 50 * time.Millisecond
 
 func clientAddress(client int) string { return fmt.Sprint("10.58.4.", 150+client) }
 
-// newTransport returns a transport that connects from a client's address to a load balancer's.
+// newTransport returns a transport that connects from a client's address to a front's.
 func (c *packagedCluster) newTransport(client int, balancer string) *http.Transport {
 	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(clientAddress(client))}}
 	return &http.Transport{
@@ -65,7 +65,7 @@ func postToSite(transport *http.Transport, scheme, path string) string {
 	}
 }
 
-// checkBannedClients checks that a load balancer rejects exactly the banned clients.
+// checkBannedClients checks that a front rejects exactly the banned clients.
 func (c *packagedCluster) checkBannedClients(h *packagedHost) {
 	for client := range firstSplitClient {
 		_, isBanned := c.bans[clientAddress(client)]
@@ -76,7 +76,7 @@ func (c *packagedCluster) checkBannedClients(h *packagedHost) {
 	}
 }
 
-// findCanaryClients returns the clients that a load balancer sends to the canary. All others must
+// findCanaryClients returns the clients that a front sends to the canary. All others must
 // reach www1, because www2 is drained.
 func (c *packagedCluster) findCanaryClients(h *packagedHost) (clients []int) {
 	for client := firstSplitClient; client < clientCount; client++ {
@@ -95,7 +95,7 @@ type clusterLoad struct {
 	*loadClients
 }
 
-// startLoad sends requests to both load balancers and their shared address. Each client must always
+// startLoad sends requests to both fronts and their shared address. Each client must always
 // get the same result, so even a brief loss of the bans, the split or the drain fails the test.
 func (c *packagedCluster) startLoad() {
 	c.load = &clusterLoad{loadClients: newLoadClients(c.t)}

@@ -122,7 +122,7 @@ func (c *packagedCluster) waitForNewCertificate() {
 	c.orders = c.ca.issued.Load()
 }
 
-// waitForMembers waits until the load balancers list each host once, with its expected version. All
+// waitForMembers waits until the fronts list each host once, with its expected version. All
 // must be up, except that www2 must have the given state.
 func (c *packagedCluster) waitForMembers(www2 status.State) {
 	c.t.Helper()

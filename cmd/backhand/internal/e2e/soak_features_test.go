@@ -65,7 +65,7 @@ chain = ["auto"]
 allow_ambiguous_paths = true
 `
 
-// soakFeatureRoutes holds the load balancer's routes for featuresHost. {port} stands for its TLS
+// soakFeatureRoutes holds the front's routes for featuresHost. {port} stands for its TLS
 // port.
 const soakFeatureRoutes = `[[route]]
 name = "features"
@@ -208,7 +208,7 @@ func readDecoded(res *http.Response, r io.Reader) (_ []byte, err error) {
 	return io.ReadAll(r)
 }
 
-// requestLocalResponse sends a request that the load balancer answers itself instead of forwarding
+// requestLocalResponse sends a request that the front answers itself instead of forwarding
 // it.
 func (s *soakSession) requestLocalResponse(ctx context.Context, _ string) error {
 	requests := []struct {

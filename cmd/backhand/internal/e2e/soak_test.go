@@ -29,7 +29,7 @@ var (
 )
 
 // soakCluster is three agents that each have an origin server. Clients connect only to the first
-// agent, which acts as the load balancer.
+// agent, which acts as the front.
 type soakCluster struct {
 	t          *testing.T
 	agents     []*installation

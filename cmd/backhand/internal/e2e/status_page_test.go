@@ -31,7 +31,7 @@ import (
 
 var mapTimed = flag.Bool("map.timed", false, "limit the delays in TestStatusPage, which needs an idle machine")
 
-// statusNode is an agent on loopback that is both a load balancer and a member of the farm web.
+// statusNode is an agent on loopback that is both a front and a member of the farm web.
 type statusNode struct {
 	*lab.Process
 	program, dir, addr string

@@ -95,7 +95,7 @@ func fetchText(url string) (string, error) {
 	return string(body), err
 }
 
-// TestTracingWithRealCollector sends a request through a load balancer and a member's agent. The
+// TestTracingWithRealCollector sends a request through a front and a member's agent. The
 // spans that the collector receives must form a chain from the traceparent that the application
 // sees up to the root span. The member runs either the current version or an earlier release.
 func TestTracingWithRealCollector(t *testing.T) {

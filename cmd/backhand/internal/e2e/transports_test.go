@@ -29,7 +29,7 @@ type transportCase struct {
 	gossip string                       // [gossip] settings
 }
 
-// A load balancer and two members run real agents on separate hosts, and exchange beats only by
+// A front and two members run real agents on separate hosts, and exchange beats only by
 // unicast or only over IPv6. They serve a few seconds of load, during which one member leaves and
 // returns.
 func TestTransportsOnRealHosts(t *testing.T) {
@@ -90,7 +90,7 @@ func (tc *transportCase) testServing(t *testing.T, l *lab.Lab) {
 	}
 }
 
-// start starts a host's agent. The first host is the load balancer, and the others are members.
+// start starts a host's agent. The first host is the front, and the others are members.
 func (tc *transportCase) start(t *testing.T, program, dir string, h *lab.Host) *lab.Process {
 	t.Helper()
 	rest := "[[serve]]\nfarm = \"web\"\norigin = \"http://127.0.0.1:8080\"\n"
@@ -112,7 +112,7 @@ func (tc *transportCase) start(t *testing.T, program, dir string, h *lab.Host) *
 	return p
 }
 
-// waitForMembers waits until the load balancer has the given number of candidates.
+// waitForMembers waits until the front has the given number of candidates.
 func (tc *transportCase) waitForMembers(t *testing.T, visitor *lab.Host, base string, want int) {
 	t.Helper()
 	client := visitor.HTTPClient(t)
@@ -128,7 +128,7 @@ func (tc *transportCase) waitForMembers(t *testing.T, visitor *lab.Host, base st
 			}
 		}
 		if len(up) != want {
-			return fmt.Errorf("the load balancer has %s up, want %d members", strings.Join(up, " and "), want)
+			return fmt.Errorf("the front has %s up, want %d members", strings.Join(up, " and "), want)
 		}
 		return nil
 	})

@@ -109,7 +109,7 @@ farm = %[1]q
 }
 
 // testWebServerRecipes runs Apache, nginx and php-fpm with the manual's configurations, behind a
-// load balancer that the agents trust. With X-Forwarded-For and with both PROXY protocol versions,
+// front that the agents trust. With X-Forwarded-For and with both PROXY protocol versions,
 // the servers must see the right client address and pass their health checks. The agents must also
 // report the right numbers of workers.
 func testWebServerRecipes(t *testing.T) {

@@ -63,7 +63,7 @@ func (e edgeConfig) applyProvider(t *configText) {
 	}
 }
 
-// flags returns the flags with which another load balancer gets the same settings.
+// flags returns the flags with which another front gets the same settings.
 func (e edgeConfig) flags() (text string) {
 	if e.Cloudflare {
 		text = formatFlag("behind", cloudflare)

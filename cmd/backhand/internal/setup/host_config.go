@@ -28,7 +28,7 @@ type hostConfig struct {
 	Standalone    bool   // the host is in no cluster
 	HopTLS        bool
 	Hosts         []config.Host // empty to use multicast
-	Multicast     bool          // is used although there are Hosts, which are then the load balancers
+	Multicast     bool          // is used although there are Hosts, which are then the fronts
 	Subnet        netip.Prefix  // is accepted besides Hosts; may be unset
 	StatusPort    uint16        // on which Subnet may open the status page; 0 for none
 	KeyFile       string        // empty for a cluster without keys
@@ -115,7 +115,7 @@ func (c healthCheck) IsOrdinaryPage() bool {
 func (c hostConfig) HTTPSFarm() string { return c.Farm + "-https" }
 
 const (
-	sharedComment    = "Virtual IP addresses. backhand-addresses.service keeps them on a load balancer that is ready."
+	sharedComment    = "Virtual IP addresses. backhand-addresses.service keeps them on a front that is ready."
 	redirectLine     = `redirect = "https"` + "\n"
 	disabledRedirect = "# Once they have arrived, repeat the setup command to turn this on.\n# " + redirectLine
 )
@@ -131,7 +131,7 @@ include = [{{toml (print .IncludeDir "/*.toml")}}]
 {{if .Announce -}}
 # The agent only reports this host's load and health. It does not proxy.
 announce_only = true
-# The address at which load balancers reach the web server.
+# The address at which fronts reach the web server.
 {{else -}}
 # The address at which other agents reach this one.{{if or .AddressFilter .AddressListed}} Each host selects its own.{{end}}
 {{end -}}
@@ -159,10 +159,10 @@ keys = {{toml .}}
 [[listen]]
 address = {{with .Trial}}{{toml .HTTP}}{{else}}":{{.Address.Port}}"{{end}}
 {{if .NoClients -}}
-# Clients must use the load balancers, where the access rules apply.
+# Clients must use the fronts, where the access rules apply.
 clients = false
 {{else if not .Balancer -}}
-# Clients that connect here bypass the access rules of the load balancers. false rejects them.
+# Clients that connect here bypass the access rules of the fronts. false rejects them.
 clients = true
 {{end}}{{end -}}
 {{with .Domains -}}
@@ -246,7 +246,7 @@ directory = {{toml .Directory}}
 {{with .Email}}email = {{toml .}}
 {{end}}{{with .CAFile}}ca = {{toml .}}
 {{end}}{{with .SecretFile -}}
-# Load balancers with this secret share the certificates. Give it to no other host.
+# Fronts with this secret share the certificates. Give it to no other host.
 secret = {{toml .}}
 {{end}}{{end}}
 {{- define "site" -}}

@@ -153,7 +153,7 @@ func followHomePage(ctx context.Context, origin healthcheck.Config) (target stri
 }
 
 // checkOrigin returns an error if a plain HTTP origin redirects to HTTPS even when it is told that
-// the client uses HTTPS. Behind a load balancer, that is an endless redirect. It tries the origin's
+// the client uses HTTPS. Behind a front, that is an endless redirect. It tries the origin's
 // own name and the names of certbot's certificates, and accepts an origin that is not running.
 func checkOrigin(ctx context.Context, origin *url.URL, domains ...string) error {
 	if origin.Scheme != "http" {
@@ -169,7 +169,7 @@ func checkOrigin(ctx context.Context, origin *url.URL, domains ...string) error 
 		host := strings.Trim(strings.TrimPrefix(site, "http:"), "/")
 		if _, loops := followHomePage(ctx, healthcheck.Config{URL: origin, Host: host}); loops {
 			return fmt.Errorf("the origin %v redirects %s to HTTPS, which would never end behind "+
-				"a load balancer", origin, site)
+				"a front", origin, site)
 		}
 	}
 	return nil

@@ -91,7 +91,7 @@ func (w *wizard) amendShared() error {
 	for _, text := range w.opt.Shared {
 		switch {
 		case len(w.parsed.Route) == 0:
-			return usagef("setup: only load balancers can share addresses: run this on one of them")
+			return usagef("setup: only fronts can share addresses: run this on one of them")
 		case text == w.parsed.Node.Address.Addr().String():
 			return usagef("setup: --shared is this host's own address: use an unused one")
 		}

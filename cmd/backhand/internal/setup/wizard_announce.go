@@ -7,14 +7,14 @@ import (
 )
 
 const announceOffer = `The agent can proxy to the web server, which adds overload protection. Or answer "announce":
-the web server then keeps its port, and load balancers connect to it directly, with less CPU.
+the web server then keeps its port, and fronts connect to it directly, with less CPU.
 `
 
 const announceAdvice = `
-The web server is unchanged, and load balancers connect to it directly. See layouts.md in the
+The web server is unchanged, and fronts connect to it directly. See layouts.md in the
 manual to:
-  - read the client address from X-Forwarded-For, trusting only the load balancers;
-  - block other clients, which bypass the access rules of the load balancers.
+  - read the client address from X-Forwarded-For, trusting only the fronts;
+  - block other clients, which bypass the access rules of the fronts.
 `
 
 func (w *wizard) promptForWebServerPort() error {
@@ -35,7 +35,7 @@ func (w *wizard) configureAnnouncing() error {
 	cfg := &w.config
 	switch {
 	case cfg.Balancer || len(cfg.Shared) > 0:
-		return usagef("setup: an announcing agent cannot be a load balancer: remove --balancer, " +
+		return usagef("setup: an announcing agent cannot be a front: remove --balancer, " +
 			"--domain, --server and --shared, or use --origin instead")
 	case w.opt.HasOrigin || w.opt.Move:
 		return usagef("setup: an announced web server stays at its address: remove --origin and " +
@@ -57,9 +57,9 @@ func (w *wizard) configureAnnouncing() error {
 			"one does.\n", cfg.Address)
 	case !acceptsConnections(cfg.Address):
 		return fmt.Errorf("setup: nothing was changed, because %s accepts no connections at %v, so "+
-			"load balancers could not reach it: make it listen there, or use --origin", owner, cfg.Address)
+			"fronts could not reach it: make it listen there, or use --origin", owner, cfg.Address)
 	case usesHTTPSPort(owner):
-		fmt.Fprintf(w.out, "\n%s also uses port 443. Load balancers will use only port %d, without "+
+		fmt.Fprintf(w.out, "\n%s also uses port 443. Fronts will use only port %d, without "+
 			"TLS.\n", owner, cfg.Address.Port())
 	}
 	return nil

@@ -22,8 +22,8 @@ import (
 // discoveryDuration covers two beats at the default interval.
 const discoveryDuration = 2500 * time.Millisecond
 
-// compareWithCluster refuses to join a cluster in which this host would break HTTPS. Any load
-// balancer may get a request for any site and send it to any member, so all need the same sites.
+// compareWithCluster refuses to join a cluster in which this host would break HTTPS. Any
+// front may get a request for any site and send it to any member, so all need the same sites.
 func (w *wizard) compareWithCluster() error {
 	if w.generatedKey || w.config.Standalone {
 		return nil

@@ -33,7 +33,7 @@ func (c hostConfig) CopiesSetting() string {
 
 func (w *wizard) chooseCopies() error {
 	if w.opt.KeepCopies && !w.config.Balancer {
-		return usagef("setup: only load balancers keep copies: add --balancer, or use --keep-copies on those")
+		return usagef("setup: only fronts keep copies: add --balancer, or use --keep-copies on those")
 	}
 	w.config.KeepCopies = w.opt.KeepCopies
 	return nil
@@ -102,7 +102,7 @@ func (w *wizard) amendCopies() error {
 	}
 	if !slices.ContainsFunc(w.parsed.Route, isWholeSite) {
 		return errors.New(`setup: nothing was changed, because no route with path = "/" has a farm: ` +
-			"run this on the load balancers, or add " + strings.TrimSpace(copiesLine) + " to a [[route]]")
+			"run this on the fronts, or add " + strings.TrimSpace(copiesLine) + " to a [[route]]")
 	}
 	labels := map[string]bool{}
 	for _, site := range w.parsed.Sites {

@@ -30,7 +30,7 @@ func (w *wizard) printCopySteps(old *config.Config) {
 	}
 	recipients := "the hosts with the same roles"
 	if len(cfg.Serve) == 0 {
-		recipients = "the other load balancers, and never to a web server"
+		recipients = "the other fronts, and never to a web server"
 	}
 	_, err := os.Stat(filepath.Join(certbotDir, deployHookFile))
 	usesCertbot := err == nil
@@ -45,7 +45,7 @@ func (w *wizard) printCopySteps(old *config.Config) {
 	case len(cfg.Hosts) == 1 && len(cfg.Gossip.Send) == 0, cfg.Gossip.Alone():
 	case w.config.Origin != "" && (len(cfg.Route) == 0 || len(w.config.Domains) == 0):
 		fmt.Fprintf(w.out, "\nRepeat this command on each other host that runs the application. If the farm is new, then run\n"+
-			"'backhand setup --domain %s --farm %s' on a load balancer.\n", cmp.Or(cmp.Or(w.config.Domains...), "NAME"), w.config.Farm)
+			"'backhand setup --domain %s --farm %s' on a front.\n", cmp.Or(cmp.Or(w.config.Domains...), "NAME"), w.config.Farm)
 	case usesCertbot || cfg.Node.AnnounceOnly:
 		fmt.Fprintln(w.out, "\nThe files of this host do not fit the others. Repeat this command on each "+
 			"running host,\nand set up a new one with a --peer for each entry of hosts.")

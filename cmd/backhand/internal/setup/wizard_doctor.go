@@ -35,8 +35,8 @@ func (w *wizard) runDoctorChecks() error {
 	return w.checkAccepted(report)
 }
 
-// checkAccepted returns an error if other agents run, but exchange no beats with this one. A load
-// balancer with a new key may be the first host of another cluster on the same network.
+// checkAccepted returns an error if other agents run, but exchange no beats with this one. A
+// front with a new key may be the first host of another cluster on the same network.
 func (w *wizard) checkAccepted(report *doctor.Report) error {
 	for _, c := range report.Checks {
 		isRejection := c.Check == "keys" || (c.Check == "cluster" && !w.generatedKey) || c.Check == "hears"
@@ -63,7 +63,7 @@ func excuse(report *doctor.Report, verdict string, applies func(*doctor.Result) 
 	}
 }
 
-// excuseMissingMembers is for a load balancer, which may be set up before its web servers.
+// excuseMissingMembers is for a front, which may be set up before its web servers.
 func excuseMissingMembers(report *doctor.Report) {
 	excuse(report, "No web server has joined yet. Run 'backhand doctor' again when they are up.", func(c *doctor.Result) bool {
 		if c.Code == doctor.CodeNoMembers {

@@ -202,7 +202,7 @@ func (w *wizard) reportDNS(names []string, lookup func(ctx context.Context, netw
 				"--behind cloudflare', or the agent takes the proxy for the visitors\n", name)
 		case len(addresses[i]) == 0:
 			fmt.Fprintf(w.out, "note: %s does not resolve yet, so it gets no certificate until you point it "+
-				"at the load balancers\n", name)
+				"at the fronts\n", name)
 		case len(foreign) > 0:
 			fmt.Fprintf(w.out, "note: %s resolves to %s, outside the cluster: unless that leads to a load "+
 				"balancer, correct the record\n", name, strings.Join(foreign, ", "))

@@ -64,7 +64,7 @@ func (w *wizard) configureEdge() (err error) {
 		return nil
 	}
 	if len(w.parsed.Route) == 0 {
-		return usagef("setup: --behind and --dns-provider are for load balancers: add --balancer")
+		return usagef("setup: --behind and --dns-provider are for fronts: add --balancer")
 	}
 	edge := edgeConfig{Cloudflare: w.opt.Behind != ""}
 	isProxied := edge.Cloudflare || w.parsed.Proxy.Cloudflare

@@ -13,7 +13,7 @@ import (
 	"backhand/status"
 )
 
-// This file adds HTTPS to a load balancer that already has visitors. That takes two commands,
+// This file adds HTTPS to a front that already has visitors. That takes two commands,
 // because a redirect before the certificate has arrived would close the site.
 
 const httpsRoutePrefix = "https for "
@@ -57,7 +57,7 @@ func (w *wizard) planHTTPS() error {
 	return nil
 }
 
-// checkFirstWithHTTPS refuses to give this host another secret than the load balancers that already
+// checkFirstWithHTTPS refuses to give this host another secret than the fronts that already
 // order certificates. It cannot see those that hide their status.
 func (w *wizard) checkFirstWithHTTPS() error {
 	const maxAskedPeers = 4

@@ -66,41 +66,41 @@ func (w *wizard) printOtherHostCommands() {
 	}
 	const sharedHint = " (add --shared ADDRESS if they share one)"
 	switch {
-	case cfg.Announce: // the port is the web server's, so it does not apply to load balancers
-		w.printCommand("For each load balancer"+sharedHint, " --balancer"+start, cfg.KeyFile)
+	case cfg.Announce: // the port is the web server's, so it does not apply to fronts
+		w.printCommand("For each front"+sharedHint, " --balancer"+start, cfg.KeyFile)
 	case cfg.HTTPSOrigin != "":
 		fmt.Fprintln(w.out, "It must have the same sites and its own certificates.")
 	case len(cfg.Servers) == 0:
 		member := formatFlag("origin", cmp.Or(cfg.Origin, DefaultOriginURL)) + port
 		switch {
 		case len(cfg.Domains) > 0: // its clients would bypass the redirect to HTTPS
-			w.printCommand("For each web server that is not a load balancer", member+" --no-clients"+start, cfg.KeyFile)
+			w.printCommand("For each web server that is not a front", member+" --no-clients"+start, cfg.KeyFile)
 		case cfg.Balancer && cfg.Origin == "":
 			w.printCommand("For each web server (add --move if nginx or Apache uses port 80)",
 				member+" --no-clients"+start, cfg.KeyFile)
 		case !cfg.NoClients: // otherwise it has the same roles
 			w.printCommand("For each other web server (add --move if nginx or Apache uses port 80, "+
-				"and then --no-clients if only the load balancers may reach it)", member+start, cfg.KeyFile)
+				"and then --no-clients if only the fronts may reach it)", member+start, cfg.KeyFile)
 		}
 		if !cfg.HopTLS && len(cfg.Domains) == 0 { // an announced web server gets plain HTTP
 			w.printCommand("Or, to let the web server keep port 80 (see layouts.md in the manual)",
 				" --announce"+start, cfg.KeyFile)
 		}
 		if !cfg.Balancer {
-			w.printCommand("For each other load balancer"+sharedHint, " --balancer"+port+start, cfg.KeyFile)
+			w.printCommand("For each other front"+sharedHint, " --balancer"+port+start, cfg.KeyFile)
 		} else if cfg.Origin != "" && !cfg.Multicast {
-			w.printCommand("For each load balancer without a web server", w.balancerFlags()+port+start, cfg.SecretFiles()...)
+			w.printCommand("For each front without a web server", w.balancerFlags()+port+start, cfg.SecretFiles()...)
 			if cfg.Sitemap != "" {
 				fmt.Fprintln(w.out, "Then copy the setting sitemap from this host's route to that one's.")
 			}
 		}
 	}
 	if w.opt.ACMECA != "" && len(cfg.Domains) > 0 {
-		fmt.Fprintf(w.out, "Copy %s to each load balancer first.\n", w.opt.ACMECA)
+		fmt.Fprintf(w.out, "Copy %s to each front first.\n", w.opt.ACMECA)
 	}
 	fmt.Fprintln(w.out, "If sudo needs a password on HOST, see three-servers.md in the manual.")
 	if cfg.Multicast {
-		fmt.Fprintln(w.out, "To add a load balancer, run 'backhand setup --add-peer ADDRESS' here.")
+		fmt.Fprintln(w.out, "To add a front, run 'backhand setup --add-peer ADDRESS' here.")
 	} else if len(w.hosts) > 0 {
 		fmt.Fprintln(w.out, "To add a host that --peer does not list, run 'backhand setup --add-peer ADDRESS'.")
 	}
@@ -111,7 +111,7 @@ func (w *wizard) printOtherHostCommands() {
 func (w *wizard) printWayToMap() {
 	switch cfg := &w.config; {
 	case cfg.Announce:
-		fmt.Fprintln(w.out, "The cluster map is on the load balancers.")
+		fmt.Fprintln(w.out, "The cluster map is on the fronts.")
 	case cfg.StatusPort != 0:
 		fmt.Fprintf(w.out, "The cluster map is at http://%v/backhand/, for the network %v.\n",
 			netip.AddrPortFrom(cfg.Address.Addr(), cfg.StatusPort), cfg.Subnet)

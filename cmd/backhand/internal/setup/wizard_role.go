@@ -53,14 +53,14 @@ func (w *wizard) chooseRole() error {
 	case cfg.Announce:
 		return w.configureAnnouncing()
 	case !cfg.Balancer && cfg.Origin == "":
-		return usagef("setup: a host that is neither a web server nor a load balancer needs no agent")
+		return usagef("setup: a host that is neither a web server nor a front needs no agent")
 	case cfg.NoClients && cfg.Balancer:
-		return usagef("setup: a load balancer must accept clients: remove --no-clients")
+		return usagef("setup: a front must accept clients: remove --no-clients")
 	case slices.Contains(cfg.Shared, cfg.Address.Addr().String()):
 		return usagef("setup: this host's own address %v is in addresses.shared: give --shared an "+
 			"unused address", cfg.Address.Addr())
 	case !cfg.Balancer && len(cfg.Shared) > 0:
-		return usagef("setup: only load balancers can share addresses: add --balancer")
+		return usagef("setup: only fronts can share addresses: add --balancer")
 	}
 	// A web server that has the agent's port has direct visitors, which must keep their site.
 	cfg.NoClients = cfg.NoClients || (!cfg.Balancer && w.portOwner == "" && w.input == nil)
@@ -94,16 +94,16 @@ func (w *wizard) promptForRole() error {
 		cfg.Origin, cfg.Announce = "", true
 		return w.promptForWebServerPort()
 	}
-	cfg.Balancer, err = w.confirm("Is this host a load balancer?", "yes")
+	cfg.Balancer, err = w.confirm("Is this host a front (load balancer)?", "yes")
 	// A web server that is using the port still has direct clients.
 	if err == nil && serves && !cfg.Balancer && !cfg.NoClients && w.portOwner == "" {
 		cfg.NoClients, err = w.confirm(
-			"Reject clients that bypass the load balancers and their access rules?", "yes")
+			"Reject clients that bypass the fronts and their access rules?", "yes")
 	}
 	if !cfg.Balancer || len(cfg.Shared) > 0 {
 		return err
 	}
-	shared, err := w.prompt("Which unused IP addresses do the load balancers share, if any?", "")
+	shared, err := w.prompt("Which unused IP addresses do the fronts share, if any?", "")
 	cfg.Shared = splitList(shared)
 	return err
 }

@@ -106,7 +106,7 @@ func (w *wizard) acmeSecretPath() string {
 }
 
 // chooseACMESecret uses the secret from --keys or the existing file. It generates one only for
-// the first load balancer with HTTPS, because one with its own secret would break the orders of the
+// the first front with HTTPS, because one with its own secret would break the orders of the
 // others. The secret is not derived from the keys, which plain web servers have too.
 func (w *wizard) chooseACMESecret() error {
 	file := w.acmeSecretPath()
@@ -122,7 +122,7 @@ func (w *wizard) chooseACMESecret() error {
 		w.newFiles[file] = cmp.Or(w.givenSecret, rand.Text()+rand.Text()) + "\n"
 	default:
 		return usagef("setup: nothing was changed, because --domain also needs the secret with which the " +
-			"load balancers share certificates: pipe 'cat keys acme.secret' from one of them to --keys -; " +
+			"fronts share certificates: pipe 'cat keys acme.secret' from one of them to --keys -; " +
 			"if none has that file yet, create it once with '(umask 077; openssl rand -hex 32 >acme.secret)'")
 	}
 	return nil

@@ -44,7 +44,7 @@ func (w *wizard) checkHostFlags() error {
 	o, cfg := &w.opt, w.parsed
 	switch {
 	case cfg.Node.AnnounceOnly:
-		return usagef("setup: an announcing agent has only one web server: add the site on the load balancers")
+		return usagef("setup: an announcing agent has only one web server: add the site on the fronts")
 	case o.Origin == "" && len(cfg.Route) == 0:
 		return usagef("setup: add --origin with the port of the site's application")
 	case w.startServices && o.ConfigPath != w.env.ServiceConfigPath:

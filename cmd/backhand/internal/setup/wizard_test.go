@@ -23,10 +23,10 @@ func TestFailedStartPrintsTheNextSteps(t *testing.T) {
 
 func TestCommandsForOtherHosts(t *testing.T) {
 	for want, config := range map[string]hostConfig{
-		"--balancer --shared 10.58.4.100 ":          {Balancer: true, Shared: []string{"10.58.4.100"}},
-		" --no-clients --":                          {Balancer: true},
-		"other load balancer (add --shared ADDRESS": {Origin: DefaultOriginURL},
-		"each load balancer (add --shared ADDRESS":  {Announce: true},
+		"--balancer --shared 10.58.4.100 ":  {Balancer: true, Shared: []string{"10.58.4.100"}},
+		" --no-clients --":                  {Balancer: true},
+		"other front (add --shared ADDRESS": {Origin: DefaultOriginURL},
+		"each front (add --shared ADDRESS":  {Announce: true},
 	} {
 		for _, hasSystemd := range []bool{false, true} {
 			var out strings.Builder

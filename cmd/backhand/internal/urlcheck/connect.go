@@ -48,7 +48,7 @@ func (c *checker) resolve(ctx context.Context, host string) []netip.Addr {
 	switch {
 	case dnsErr != nil && dnsErr.IsNotFound, err == nil && len(addrs) == 0:
 		c.add(doctor.Fail, "dns", host+" has no address",
-			"add an A or AAAA record for the load balancer, or give its address with --resolve")
+			"add an A or AAAA record for the front, or give its address with --resolve")
 	case err != nil:
 		c.add(doctor.Fail, "dns", err.Error(), "check the name servers in /etc/resolv.conf")
 	default:

@@ -143,7 +143,7 @@ func (c *checker) checkRoute(ctx context.Context, userAgent string) {
 		c.add(doctor.Note, "route", "unknown: "+err.Error(), "")
 	case t.What == "":
 		c.add(doctor.Note, "route", "the request did not pass through this host's agent",
-			"to test this load balancer, give its address with --resolve")
+			"to test this front, give its address with --resolve")
 	case t.Problem == "":
 		c.add(doctor.OK, "route", t.What, "")
 	case t.Harmless:
@@ -167,7 +167,7 @@ func (c *checker) checkRedirect(u *url.URL, res *response, redirects int) *url.U
 	case visits >= maxVisits, *next == *u && !res.setsCookie:
 		remedy := "remove one of the conflicting redirects from the routes, web server or application"
 		if u.Scheme == "https" && *next == *u {
-			remedy = "the web server probably gets plain HTTP from the load balancer and redirects it to " +
+			remedy = "the web server probably gets plain HTTP from the front and redirects it to " +
 				"HTTPS; use its HTTPS port as the origin, or skip the redirect if X-Forwarded-Proto is https"
 		}
 		c.add(doctor.Fail, "redirect", "redirect loop: "+text, remedy)
@@ -196,7 +196,7 @@ func (c *checker) statusRemedy(status int) string {
 	case status == http.StatusNotFound:
 		return "check the path, and that the web server has a virtual host for this name"
 	}
-	return "read the log of the server that sent it; on a load balancer, run backhand status"
+	return "read the log of the server that sent it; on a front, run backhand status"
 }
 
 // add appends a result. All text passes through here, because most of it is untrusted.

@@ -123,7 +123,7 @@ var responses = [numReasons]struct {
 	ClientBanned:     {"ban", http.StatusForbidden, "This address is banned."},
 	ListenerForAgentsOnly: {
 		"clients", http.StatusForbidden,
-		"This port accepts requests only from the load balancers, unless its [[listen]] has clients = true.",
+		"This port accepts requests only from the fronts, unless its [[listen]] has clients = true.",
 	},
 	NoClientCert: {"client_cert", http.StatusForbidden, "A valid client certificate from a " +
 		"trusted CA is required."},

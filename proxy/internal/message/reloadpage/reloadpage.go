@@ -38,7 +38,7 @@ func IsReload(req *h1.Request) bool {
 
 // CanReload reports whether the request may get the page.
 //
-// A reload never does, because it may arrive at another load balancer or from another address.
+// A reload never does, because it may arrive at another front or from another address.
 // Neither does a link from a sibling domain: a plain reload would be same-origin, and a sandboxed
 // one would lose the SameSite=Strict cookies. An agent that uses this one as a static server would
 // count the page as an error, and retry the request. A download would leave the page in the tab.

@@ -15,7 +15,7 @@ import (
 	"backhand/proxy/route"
 )
 
-// A load balancer leaves service if no route is reachable, so no reachable route may be missed.
+// A front leaves service if no route is reachable, so no reachable route may be missed.
 func TestEveryRouteThatAdmitsARequestIsReachable(t *testing.T) {
 	chain := emptyChain(t)
 	rapid.Check(t, func(t *rapid.T) {

@@ -7,7 +7,7 @@ url=http://10.58.4.1
 backhand() { podman exec compose_backhand_1 backhand "$@"; }
 node_id() { backhand status --json | python3 -c 'import json, sys; print(json.load(sys.stdin)["agent"]["id"])'; }
 
-: The load balancer finds the three replicas.
+: The front finds the three replicas.
 docker-compose up -d
 soon is_served_by 3 $url
 docker-compose exec -T backhand backhand status

@@ -26,12 +26,12 @@ start_pod() {
 responds() { [ "$(curl -s --max-time 30 -o /dev/null -w '%{http_code}' "$2")" = "$1" ]; }
 url=http://10.244.0.2:8080
 
-: The load balancer is live, but not ready without a member.
+: The front is live, but not ready without a member.
 start_agent front 10.244.0.2 front.toml --network pods:ip=10.244.0.2,alias=backhand-peers
 soon responds 200 $url/backhand/live
 responds 503 $url/backhand/ready
 
-: Pods join, and accept requests only from the load balancer.
+: Pods join, and accept requests only from the front.
 start_pod 1
 start_pod 2
 for host in 2:8080 11:8081 12:8081; do soon responds 200 http://10.244.0.$host/backhand/ready; done
@@ -47,14 +47,14 @@ stop_pod() {
 }
 under_load $url stop_pod
 
-: The load balancer stays ready when all pods are down.
+: The front stays ready when all pods are down.
 podman kill app2
 soon responds 503 $url/
 responds 200 $url/backhand/ready
 start_pod 3
 soon is_served_by 1 $url
 
-: A stopping load balancer fails readiness, but still serves.
+: A stopping front fails readiness, but still serves.
 podman kill --signal TERM front
 soon responds 503 $url/backhand/ready
 responds 200 $url/

@@ -1,5 +1,5 @@
 # Sets up a web server with sshd, the releases v1 to v3 in /srv/releases, and an agent that is both
-# load balancer and member. It does not start the application.
+# front and member. It does not start the application.
 useradd --create-home --password '*' deploy
 echo 'deploy ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/deploy
 usermod --password '*' root # sshd rejects locked accounts

@@ -1,4 +1,4 @@
-# nginx keeps port 80 on this host. The load balancer has its own network, name and directories.
+# nginx keeps port 80 on this host. The front has its own network, name and directories.
 install backhand /usr/bin
 groupadd -f --system backhand-keys
 touch unprivileged
@@ -37,7 +37,7 @@ exits 0 backhand setup --announce --start
 diff -r --no-dereference before /etc/nginx
 exits 0 backhand check --strict
 
-: A load balancer sends requests to nginx.
+: A front sends requests to nginx.
 exits 0 on_lb backhand setup --balancer --start --keys - </etc/backhand/keys
 said ' --announce --start'
 soon serves 10.58.4.2

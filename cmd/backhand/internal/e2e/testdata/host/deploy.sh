@@ -1,4 +1,4 @@
-# Two hosts run nginx and gunicorn, and this one is their load balancer. Only setup configures the
+# Two hosts run nginx and gunicorn, and this one is their front. Only setup configures the
 # agents, and the Ansible play of the manual ($PLAY) deploys.
 install backhand /usr/bin
 mkdir -p /etc/backhand /var/lib/backhand /srv /dev/shm
@@ -42,7 +42,7 @@ for n in 2 3; do
 done
 soon serves v1 10.58.4.1
 
-# A POST is never retried, so the load balancer cannot hide a failure.
+# A POST is never retried, so the front cannot hide a failure.
 (
 	set +x
 	for _ in {1..10000}; do

@@ -111,12 +111,12 @@ said 'backhand addresses --config /etc/backhand/backhand.toml'
 rm /etc/backhand/{backhand.toml,keys}
 mkdir /run/systemd/system
 
-: A first load balancer that runs has no failed check.
+: A first front that runs has no failed check.
 exits 0 backhand setup --balancer --start --peer 10.58.4.1 --peer 10.58.4.2
 said 'This is the first host'
 ! said FAIL || false
 
-: A load balancer for existing servers needs no cluster.
+: A front for existing servers needs no cluster.
 systemctl disable --now backhand.service
 rm -r /etc/backhand
 echo 'events {} http { server { listen 8081; listen 8082; return 200 $server_port; } }' >nginx.conf
