@@ -25,7 +25,7 @@ require (
 	github.com/pires/go-proxyproto v0.15.0 // PROXY protocol headers
 	github.com/prometheus/client_golang v1.25.0 // Prometheus metrics; imported only under status
 	github.com/prometheus/client_model v0.6.3 // filters out the per-member metrics
-	github.com/prometheus/procfs v0.23.0 // reads the host's load, CPU, memory and pressure from /proc
+	github.com/prometheus/procfs v0.23.0 // reads /proc: the load of the host, and other processes
 	github.com/quic-go/qpack v0.6.0 // HTTP/3: header compression
 	github.com/quic-go/quic-go v0.66.0 // HTTP/3: the QUIC transport; tests: its HTTP/3 client
 	github.com/rogpeppe/go-internal v1.16.0 // the diff that setup prints; tests: command scripts (testscript)
@@ -41,7 +41,7 @@ require (
 	golang.org/x/crypto v0.59.0 // XChaCha20-Poly1305 to encrypt beats; cryptobyte to parse farm notes
 	golang.org/x/net v0.63.0 // multicast socket options, HPACK tables and the public suffix list
 	golang.org/x/sys v0.50.0 // socket options and terminal size; tests: namespaces
-	golang.org/x/text v0.44.0 // the width of East Asian characters in terminal tables
+	golang.org/x/text v0.44.0 // decodes UTF-16 files, and knows the width of characters in a terminal
 	google.golang.org/grpc v1.85.0 // tests: gRPC calls through the proxy
 	pgregory.net/rapid v1.3.0 // tests: property-based testing
 )
