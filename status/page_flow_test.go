@@ -45,6 +45,7 @@ func TestMapShowsEachHostOnce(t *testing.T) {
 	s.ServeAlso("www2", "wiki", 20)
 	s.Node("www1").Labels = []node.Label{{Key: "version", Value: "v1"}, {Key: "version.web", Value: "v2"}}
 	s.Node("www2").DiskFull = true
+	s.Node("www2").Stats.Use = node.HostUse{Cores: 4}
 	s.Advance(20).SetHost("www3", 6, 1).SetRates("www3", 0, 0)
 	s.Node("www3").Stats.Use = node.HostUse{Cores: 4, CPU: 1, Unit: "backup.service"}
 	s.Node("www4").State, s.Node("www4").Why = node.Draining, "new disks"

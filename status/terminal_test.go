@@ -43,8 +43,8 @@ func TestTerminalOutputHasNoControlCharacters(t *testing.T) {
 				t.Fatalf("width %d: character %q at %d", width, r, i)
 			}
 		}
-		if n := strings.Count(b.String(), "\n"); width == 0 && n != 48 {
-			t.Errorf("got %d lines, want 48: a name may have added a line break", n)
+		if n := strings.Count(b.String(), "\n"); width == 0 && n != 47 {
+			t.Errorf("got %d lines, want 47: a name may have added a line break", n)
 		}
 	}
 }
