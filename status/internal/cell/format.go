@@ -232,7 +232,7 @@ func statesWithFailing(v status.View) []status.Count {
 	}
 	// A server that is not up in another farm has been counted in that state.
 	maps.DeleteFunc(failing, func(s server, _ bool) bool { return notUp[s] })
-	states := append(slices.Clone(v.States), status.Count{string(status.Failing), uint64(len(failing))})
+	states := append(slices.Clone(v.States), status.Count{Name: string(status.Failing), N: uint64(len(failing))})
 	if states[0].Name == string(status.Up) {
 		states[0].N -= min(states[0].N, uint64(len(failing)))
 	}
