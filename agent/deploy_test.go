@@ -67,7 +67,7 @@ func TestDeployFailsRestartsAndRepairs(t *testing.T) {
 		t.Errorf("after a failure: %+v, %v", r, v.Findings)
 	}
 	mustEnd(control.Deployment{Version: "v2"}, nil, "<nil>")
-	if !slices.ContainsFunc(f.metrics.History().Events(time.Now()), func(e status.Event) bool { return e.State == "deploy" }) {
+	if !slices.ContainsFunc(f.View().Events, func(e status.Event) bool { return e.State == "deploy" }) {
 		t.Error("the deployment left no event")
 	}
 	var table strings.Builder

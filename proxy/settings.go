@@ -79,7 +79,7 @@ type Settings struct {
 	// SplitOverride returns the override for the route with a label, or nil. It is called for each
 	// request to a route with a Split, and may be nil. An override applies only if the route's
 	// Split allows it.
-	SplitOverride func(route string) *SplitOverride
+	SplitOverride func(route string) *SplitOverride `json:"-"`
 
 	Tracing *Tracing // nil: no spans, and trace headers pass unchanged
 

@@ -136,13 +136,6 @@ func (h *History) Add(e Event) {
 	h.events.add(e)
 }
 
-// Events returns the recorded events, newest first.
-func (h *History) Events(now time.Time) []Event {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.events.newestFirst(now)
-}
-
 // Run samples the source of its [Metrics] once per second until ctx is done.
 func (h *History) Run(ctx context.Context) {
 	for {

@@ -186,7 +186,7 @@ func TestRecoveryNamesEachSiteOnce(t *testing.T) {
 	}
 	v.Verdict.Causes = []status.Cause{
 		{Text: "Pages of b.test are failing", Alert: status.AlertFarm, Farm: "web", Sites: []string{"b.test"}},
-		{Text: label + " are down", Alert: status.AlertOutage, Farm: "web"},
+		{Text: label + " are down", Alert: status.AlertOutage, Farm: "web", IsOfAllSites: true},
 	}
 	sites := slices.Compact(slices.Sorted(slices.Values(assess(v, nil).sites)))
 	const want = "Each site has recovered: a.test; b.test; c.test"
