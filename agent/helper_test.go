@@ -212,7 +212,9 @@ func stateDir(t *testing.T, file string) string {
 
 type idleSampler struct{}
 
-func (idleSampler) Sample(time.Time) (node.Stats, error) { return node.Stats{CPUs: 2, CPUIdle: 1}, nil }
+func (idleSampler) Sample(time.Time) (node.Stats, error) {
+	return node.Stats{CPUs: 2, CPUIdle: 1, Use: node.HostUse{Cores: 2}}, nil
+}
 
 // reloadBy runs the command reload, and drops its warnings.
 func reloadBy(ctx context.Context, c *control.Client, anyway bool) error {

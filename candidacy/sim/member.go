@@ -267,8 +267,10 @@ func (sim *simulation) hostStats(m *member) node.Stats {
 	}
 	m.lastBeatAt, m.busyAtLastBeat = sim.now, m.origin.busySlotSeconds
 	free := max(0.02, 1-baseMemoryFraction-memoryFractionPerRequest*float64(m.origin.inFlight()))
+	cpus := sim.scenario.Members.numCPUs()
 	return node.Stats{
-		CPUs: sim.scenario.Members.numCPUs(), Speed: 100 * m.baseSpeed, Load1: m.load1, CPUIdle: idle,
+		CPUs: cpus, Speed: 100 * m.baseSpeed, Load1: m.load1, CPUIdle: idle,
+		Use:      node.HostUse{Cores: float64(cpus), CPU: 1 - idle},
 		MemTotal: hostMemoryBytes, MemAvailable: uint64(free * hostMemoryBytes),
 	}
 }

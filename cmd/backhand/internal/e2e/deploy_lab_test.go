@@ -177,10 +177,12 @@ func (c *deployCluster) startVisitors() (stop func()) {
 	}
 	for i, front := range c.fronts {
 		for range 2 {
-			client := c.visitor.HTTPClient(c.t)
+			// The reader has no session. With one, it would get pages from the last old member until
+			// that stops, and no grace period would be left for their assets.
+			reader, client := c.visitor.HTTPClient(c.t), c.visitor.HTTPClient(c.t)
 			client.Jar, _ = cookiejar.New(nil)
-			client.Timeout = deployTimeout
-			repeat(func() { c.loadPage(client, front, c.fronts[1-i]) })
+			reader.Timeout, client.Timeout = deployTimeout, deployTimeout
+			repeat(func() { c.loadPage(reader, front, c.fronts[1-i]) })
 			repeat(func() {
 				if _, err := c.fetch(client, http.MethodPost, front, "/cart"); err != nil {
 					c.report("%v", err)
