@@ -52,8 +52,8 @@ said 'address +fd00::1/64'
 backhand setup --origin 8080 --keys - -c other/backhand.toml <theirs >other.said
 cmp theirs other/keys
 
-: At a terminal it asks: address, serves, balances, shared, keys, start.
-exits 0 script -qec 'backhand setup' /dev/null <<<$'\nperhaps\nn\n\n10.58.4.100\n\nno'
+: At a terminal it asks: address, serves, balances, shared, keys, start, domains.
+exits 0 script -qec 'backhand setup' /dev/null <<<$'\nperhaps\nn\n\n10.58.4.100\n\nno\n'
 said 'backhand.toml is good'
 said '^ok +'
 said 'systemctl enable --now backhand.service backhand-addresses.service'
@@ -104,7 +104,7 @@ chmod -R a+rX /etc/backhand
 
 : Without systemd, it neither offers nor recommends the services.
 rmdir /run/systemd/system
-exits 0 script -qec 'backhand setup' /dev/null <<<$'\nn\n\n10.58.4.100\n\nno'
+exits 0 script -qec 'backhand setup' /dev/null <<<$'\nn\n\n10.58.4.100\n\nno\n'
 said 'backhand run --config /etc/backhand/backhand.toml'
 said 'backhand addresses --config /etc/backhand/backhand.toml'
 ! said 'systemctl|Start the agent' || false
