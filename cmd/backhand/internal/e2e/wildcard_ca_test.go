@@ -87,7 +87,7 @@ ns  A     %s
 func startWildcardCA(t *testing.T, host *lab.Host, records ...string) *wildcardCA {
 	t.Helper()
 	c := &wildcardCA{t: t, host: host, dir: t.TempDir(), roots: x509.NewCertPool(), store: db.NewMemoryStore()}
-	c.write("secret", "a secret that only the fronts have")
+	c.write("secret", "a secret that only the fronts of this test have")
 	c.write("dns.key", wildcardTSIGKey+"\n")
 	c.write("zone", fmt.Sprintf(knotZone, host.Addr)+strings.Join(records, "\n")+"\n")
 	c.write("knot.conf", fmt.Sprintf(knotConfig, host.Addr, c.dir, wildcardTSIGKey))
