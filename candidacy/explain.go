@@ -20,7 +20,7 @@ type Stage struct {
 
 // Mark is a member with an annotation. Its texts are printable.
 type Mark struct {
-	Member  *node.Member `json:"-"` // nil for a local origin, and in another process
+	Member  *node.Member `json:"-"` // nil in a proxy.Explanation
 	Name    string       `json:"name"`
 	Address string       `json:"address"` // host:port
 	Self    bool         `json:"self,omitempty"`

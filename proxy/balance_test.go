@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
-	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"backhand/candidacy"
 	"backhand/gossip/node"
@@ -177,7 +176,7 @@ func TestExplainLocalResponses(t *testing.T) {
 		} {
 			got := h.Explain(Question{Target: tc.target})
 			got = Explanation{Status: got.Status, Answer: got.Answer, Action: got.Action, Chosen: got.Chosen, Redirect: got.Redirect}
-			if d := cmp.Diff(tc.want, got, cmpopts.IgnoreFields(candidacy.Mark{}, "Member")); d != "" {
+			if d := cmp.Diff(tc.want, got); d != "" {
 				t.Errorf("%s (-want +got):\n%s", tc.what, d)
 			}
 		}

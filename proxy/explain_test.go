@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
-	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"backhand/candidacy"
 	"backhand/gossip/node"
@@ -115,7 +114,7 @@ func TestExplanationIsPlainData(t *testing.T) {
 			t.Fatal(err)
 		}
 		e := h.Explain(q)
-		if d := cmp.Diff(e, h.Explain(again), cmpopts.IgnoreFields(candidacy.Mark{}, "Member")); d != "" {
+		if d := cmp.Diff(e, h.Explain(again)); d != "" {
 			t.Errorf("second explanation differs (-first +second):\n%s", d)
 		}
 		if len(e.Candidates) != 100 || len(e.Steps[0].Kept) != 99 || formatTrace(e.Traces[0]) != `p3 4/100, byExpr 0/99 (condition is false: name "p3")` {
