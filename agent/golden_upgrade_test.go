@@ -64,7 +64,7 @@ func TestHandoverOfPreviousRelease(t *testing.T) {
 	want := regexp.MustCompile(`"_\.other\.test\.json":"[^"]*",|,"order":{.*?"key":"[^"]*"}}|,"Members":{[^}]*}|,"FailedClients":0`).
 		ReplaceAllString(state, "")
 	r.wantValues("the handover", want, r.receiveMessage(sent),
-		`acme\.files\..*json|rates|http3\..*|gossip\.(Sequence|Notes)|Ago|Known|[Hh]eard|copies`)
+		`acme\.files\..*json|rates|http3\..*|gossip\.(Sequence|Notes)|Ago|Known|[Hh]eard|copies|CannotServe`)
 	r.receiveMessage(sent) // the first of two updates
 	r.wantValues("the last message", last, r.receiveMessage(sent), "")
 
