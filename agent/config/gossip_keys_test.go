@@ -239,7 +239,7 @@ func TestKeyFilesOnRealFileSystem(t *testing.T) {
 		t.Errorf("empty file: got %v, want wire.ErrNoKey", err)
 	}
 	_, err := ReadKeys(write("bad", 0o600, line+line))
-	if mistakes, ok := errors.AsType[*document.Errors](err); !ok || len(*mistakes) != 1 || (*mistakes)[0].Line != 2 {
+	if errs, ok := errors.AsType[*document.Errors](err); !ok || len(*errs) != 1 || (*errs)[0].Line != 2 {
 		t.Errorf("invalid file: got %v, want one error on line 2", err)
 	}
 }

@@ -39,7 +39,7 @@ func (l *Live) Heard(load Load, now time.Time) {
 	l.report.receivedAt.Store(Nanos(now))
 }
 
-// FollowLoad makes the member's load that of the counter, which the local origin's meter updates.
+// FollowLoad reads the member's load from the counter, which the local origin's meter updates.
 func (l *Live) FollowLoad(counter *atomic.Int64) { l.report.local.Store(counter) }
 
 // startedSinceReport returns the number of requests sent since the last report, capped at own.

@@ -92,15 +92,15 @@ func FuzzSyntaxRepair(f *testing.F) {
 	f.Add(`a = ["""x"""", "#"] # "`)
 	f.Fuzz(func(t *testing.T, text string) {
 		text = string(human.Decode([]byte(text)))
-		mistakes := Read("f", []byte(text), nil).Errors()
+		errs := Read("f", []byte(text), nil).Errors()
 		if firstTooDeepLine(text) > 0 || string(human.Decode([]byte(text))) != text {
 			return
 		}
 		var was, is map[string]any
 		_, before := toml.Decode(text, &was)
 		_, after := toml.Decode(normalizeSource(text), &is)
-		if (before == nil && (after != nil || fmt.Sprint(was) != fmt.Sprint(is))) || (after != nil && len(mistakes) == 0) {
-			t.Errorf("before the repair: %v, %v; after: %v, %v; errors: %v", was, before, is, after, mistakes)
+		if (before == nil && (after != nil || fmt.Sprint(was) != fmt.Sprint(is))) || (after != nil && len(errs) == 0) {
+			t.Errorf("before the repair: %v, %v; after: %v, %v; errors: %v", was, before, is, after, errs)
 		}
 	})
 }
