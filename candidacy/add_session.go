@@ -157,10 +157,9 @@ func (c *stickyCookie) isSent(req *Request) bool {
 		(!c.nameUsedByApp.Load() && slices.ContainsFunc(req.cookieValues(c.name), IsMark)))
 }
 
-// mayBeSent saves the lookups for most requests without the cookie. All fallback names begin with the
-// default name.
+// mayBeSent reports whether the request has a cookie with this name, or the pin of any farm.
 func (c *stickyCookie) mayBeSent(req *Request) bool {
-	return req.mentionsCookie(defaultCookieName) || (c.name != defaultCookieName && req.mentionsCookie(c.name))
+	return req.hasPinLikeCookie() || (c.name != defaultCookieName && len(req.cookieValues(c.name)) > 0)
 }
 
 // formatCookieAttributes returns the text after the value in Set-Cookie. The keys are in lowercase.
@@ -283,21 +282,20 @@ const (
 func (c *stickyCookie) forMember(req *Request, m *node.Member) MemberCookie {
 	g := MemberCookie{cookie: c, memberHash: m.Hash}
 	g.awaitsSession = c.sessionCookies.plain != nil
-	if len(req.headerValues("Cookie")) == 0 {
+	if len(req.cookies()) == 0 {
 		return g
 	}
 	if c.mayBeSent(req) {
 		c.readCookies(req, &g)
 	}
-	class := func() node.Class { return node.ClassOf(req.Method, req.Host, req.Path) }
 	switch {
 	case req.pinAction == pinStays:
 		g.awaitsSession, g.keepsPin = true, !g.hasPin()
 	case !g.awaitsSession:
 	case req.pinAction == pinMoves, c.continuesSession(req):
-		g.awaitsSession = class().IsFile() // a shared cache may store its response
+		g.awaitsSession = req.class().IsFile() // a shared cache may store its response
 	default:
-		g.mayHaveSession = c.isOfFarm && !c.isSent(req) && !class().IsFile()
+		g.mayHaveSession = c.isOfFarm && !c.isSent(req) && !req.class().IsFile()
 	}
 	return g
 }

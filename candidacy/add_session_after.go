@@ -34,25 +34,34 @@ func parseSessionCookies(a *Args, list string) []string {
 var securePrefixes = []string{"__Host-", "__Secure-"}
 
 // sessionCookieNames holds the names in after=.
-type sessionCookieNames struct{ plain, prefixed []string }
+type sessionCookieNames struct {
+	plain, prefixed []string
+	initials        [256]bool // of all names; they rule out most cookies
+}
 
 func (n *sessionCookieNames) add(names []string) {
 	n.plain = append(n.plain, names...)
+	for _, name := range names {
+		if name != "" {
+			n.initials[name[0]] = true
+		}
+	}
 	for _, prefix := range securePrefixes {
 		for _, name := range names {
 			n.prefixed = append(n.prefixed, prefix+name)
+			n.initials[(prefix + name)[0]] = true
 		}
 	}
 }
 
 func (n *sessionCookieNames) contains(name string) bool {
-	return slices.Contains(n.plain, name) || slices.Contains(n.prefixed, name)
+	return name != "" && n.initials[name[0]] && (slices.Contains(n.plain, name) || slices.Contains(n.prefixed, name))
 }
 
 // isAnySent reports whether the request has one of the cookies.
 func (n *sessionCookieNames) isAnySent(req *Request) bool {
-	for name := range req.cookies {
-		if slices.Contains(n.plain, name) || (strings.HasPrefix(name, "__") && slices.Contains(n.prefixed, name)) {
+	for _, c := range req.cookies() {
+		if n.contains(c.name) {
 			return true
 		}
 	}
@@ -88,10 +97,11 @@ func (c *stickyCookie) continuesSession(req *Request) bool {
 	return !(c.isOfFarm && c.mayBeSent(req)) && c.sessionCookies.isAnySent(req)
 }
 
-// IsDue reports whether a response that sets no cookie may need this one.
-func (g MemberCookie) IsDue() bool {
+// IsDue reports whether a response that sets no cookie may need this one. hasExpires means that it
+// has an Expires header, by which PHP reveals a session.
+func (g MemberCookie) IsDue(hasExpires bool) bool {
 	if g.cookie == nil || g.awaitsSession {
-		return g.mayHaveSession
+		return g.mayHaveSession && hasExpires
 	}
 	_, clientHasIt := g.chooseName(false)
 	return !clientHasIt

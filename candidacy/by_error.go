@@ -39,7 +39,7 @@ func makeByError(a *Args) Step {
 			return in
 		},
 		Note: func(req *Request, m *node.Member) string {
-			switch avoided := m.Penalty(node.ClassOf(req.Method, req.Host, req.Path)).Failing; {
+			switch avoided := m.Penalty(req.class()).Failing; {
 			case avoided && m.Demoted.IsZero():
 				return "skipped to see whether other members also return 4xx or redirects"
 			case avoided:

@@ -124,7 +124,7 @@ func activeFallback(m *node.Member) node.Forward {
 
 // findOwner returns the first member identified by a cookie, query or path parameter, or nil.
 func (s *sessionMatcher) findOwner(req *Request, in []*node.Member) *node.Member {
-	if s.name == "" && !req.mentionsCookie(defaultCookieName) {
+	if s.name == "" && !req.hasPinLikeCookie() {
 		return nil
 	}
 	for _, name := range s.cookieNames {

@@ -114,7 +114,7 @@ type scoring struct {
 
 func (t *trafficScorer) newScoring(req *Request) scoring {
 	s := scoring{costCurve: &t.costCurve, req: req, farm: req.farm(), now: node.Nanos(req.Now)}
-	s.class = node.ClassOf(req.Method, req.Host, req.Path)
+	s.class = req.class()
 	s.weight = cmp.Or(t.requestWeight, 1/cmp.Or(s.farm.Share, 1))
 	return s
 }

@@ -175,6 +175,7 @@ func (c *Chain) Sorts() bool {
 // ones. The first is the best; the others may be in any order. The result shares in's array, and
 // addSelf may make it one longer than in. With req.Sessions, a session may decide instead.
 func (c *Chain) Select(req *Request, in []*node.Member) []*node.Member {
+	req.hasParsedCookies = false
 	if req.Sessions != nil {
 		if m := c.followPin(req); m != nil {
 			c.pinnedRuns.Add(1)

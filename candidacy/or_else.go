@@ -60,7 +60,7 @@ func makeOrElse(a *Args) Step {
 			return noLoadLimit, m.Detailed()
 		}
 		s := scoring{req: req, farm: req.farm(), weight: 1, now: node.Nanos(req.Now)}
-		class := node.ClassOf(req.Method, req.Host, req.Path)
+		class := req.class()
 		slowness := max(m.Penalty(class).Slowness, 1)
 		maxInFlight = m.Capacity() - 1
 		if cost := kappa * req.digest / slowness; cost > 1 {

@@ -3,8 +3,6 @@ package candidacy
 import (
 	"math/rand/v2"
 	"net/netip"
-	"slices"
-	"strings"
 	"time"
 
 	"backhand/gossip/node"
@@ -25,6 +23,9 @@ type Request struct {
 	Client netip.Addr // client address as the origin will see it
 	Fields Fields     // headers and query; nil if there are none
 	Stream bool       // likely long-lived and mostly idle: a WebSocket, event stream or long poll
+
+	// Class, if not zero, is the result of [node.ClassOf] for the request.
+	Class node.Class
 
 	Now  time.Time
 	Rand *rand.Rand // never nil
@@ -77,40 +78,20 @@ type Request struct {
 	explaining      bool            // Chain.Explain is running, so steps must not change state
 	only            [1]*node.Member // scratch space for Chain.admits
 	valueBuf        []string        // scratch space for cookie, query and header values
+
+	cookieBuf        []requestCookie // see cookies
+	hasParsedCookies bool
+	mayHavePin       bool // see hasPinLikeCookie
 }
 
 // Reset clears all of r except Rand, so that it can be reused.
 func (r *Request) Reset() {
 	clear(r.valueBuf[:cap(r.valueBuf)])
-	*r = Request{Rand: r.Rand, valueBuf: r.valueBuf[:0]}
+	clear(r.cookieBuf)
+	*r = Request{Rand: r.Rand, valueBuf: r.valueBuf[:0], cookieBuf: r.cookieBuf[:0]}
 }
 
-// cookieValues, queryValues and headerValues return slices that the next such call overwrites.
-func (r *Request) cookieValues(name string) []string {
-	if r.Fields == nil {
-		return nil
-	}
-	r.valueBuf = r.Fields.AppendCookies(r.valueBuf[:0], name)
-	return r.valueBuf
-}
-
-// cookies yields the name and the value of each cookie. It uses the slice of cookieValues.
-func (r *Request) cookies(yield func(name, value string) bool) {
-	for _, line := range r.headerValues("Cookie") {
-		for pair := range strings.SplitSeq(line, ";") {
-			name, value, ok := strings.Cut(strings.TrimSpace(pair), "=")
-			if ok && !yield(name, strings.Trim(value, `"`)) {
-				return
-			}
-		}
-	}
-}
-
-// mentionsCookie reports whether the cookies contain the text. It is much cheaper than a lookup.
-func (r *Request) mentionsCookie(text string) bool {
-	return slices.ContainsFunc(r.headerValues("Cookie"), func(line string) bool { return strings.Contains(line, text) })
-}
-
+// queryValues and headerValues return slices that the next such call overwrites.
 func (r *Request) queryValues(name string) []string {
 	if r.Fields == nil {
 		return nil
@@ -125,6 +106,13 @@ func (r *Request) headerValues(name string) []string {
 	}
 	r.valueBuf = r.Fields.AppendHeader(r.valueBuf[:0], name)
 	return r.valueBuf
+}
+
+func (r *Request) class() node.Class {
+	if r.Class != 0 {
+		return r.Class
+	}
+	return node.ClassOf(r.Method, r.Host, r.Path)
 }
 
 // farm returns r.Farm, or an empty farm if that is nil.

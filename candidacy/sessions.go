@@ -72,7 +72,7 @@ func (c *Chain) followPin(req *Request) *node.Member {
 	if c.sessionMatcher == nil {
 		req.Session = SetCookie{cookie: req.Sessions.cookie}
 	}
-	if len(req.headerValues("Cookie")) == 0 && c.sessionMatcher == nil && !req.Sessions.readsURL() {
+	if len(req.cookies()) == 0 && c.sessionMatcher == nil && !req.Sessions.readsURL() {
 		return nil
 	}
 	farm, owner := req.farm(), c.findOwner(req)
@@ -206,9 +206,9 @@ func (c *Chain) chooseStandIn(req *Request, owner *node.Member) (best *node.Memb
 func hashSession(req *Request) uint64 {
 	address := req.Client.As16()
 	key, best := hashBytes(address[:]), sharedSession
-	for name, value := range req.cookies {
-		if kind := classifyCookie(name, value); kind > best && !strings.HasPrefix(value, laravelID) {
-			key, best = hashBytes(value), kind
+	for _, c := range req.cookies() {
+		if kind := classifyCookie(c.name, c.value()); kind > best && !strings.HasPrefix(c.value(), laravelID) {
+			key, best = hashBytes(c.value()), kind
 		}
 	}
 	return key

@@ -50,15 +50,15 @@ func (s *site) sessionsOf(farm string, sticky *bool) *candidacy.Sessions {
 // addSessionCookie pins the client to the responding member, if it should be. A failing member gets
 // no client.
 func (x *exchange) addSessionCookie() {
-	if c := &x.at.cookie; x.res.Status < 500 && (c.IsDue() || (c.Name() != "" && x.res.Has(h1.SetCookie))) {
+	c := &x.at.cookie
+	if x.res.Status < 500 && (c.IsDue(x.res.Has(h1.Expires)) || (c.Name() != "" && x.res.Has(h1.SetCookie))) {
 		x.addPin()
 	}
 }
 
 //go:noinline
 func (x *exchange) addPin() {
-	expires, _ := x.res.Lookup("Expires")
-	res := candidacy.Response{Expires: headers.UnsafeString(expires), Method: x.outcome.Method, Now: x.now}
+	res := candidacy.Response{Expires: headers.UnsafeString(x.res.Value(h1.Expires)), Method: x.outcome.Method, Now: x.now}
 	for i := range x.res.Fields {
 		if f := &x.res.Fields[i]; f.ID == h1.SetCookie && !f.Named {
 			res.SetCookies = append(res.SetCookies, headers.UnsafeString(f.Value))

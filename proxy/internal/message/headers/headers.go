@@ -168,7 +168,7 @@ func (f *RequestValues) AppendHeader(dst []string, name string) []string {
 	}
 	for i := range f.Section.Fields {
 		line := &f.Section.Fields[i]
-		if !line.Named && len(line.Name) == len(name) && strings.EqualFold(UnsafeString(line.Name), name) {
+		if len(line.Name) == len(name) && !line.Named && (string(line.Name) == name || EqualFold(line.Name, name)) {
 			dst = append(dst, UnsafeString(line.Value))
 		}
 	}
