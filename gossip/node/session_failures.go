@@ -39,8 +39,12 @@ type PageResult struct {
 func (l *Live) RecordPage(now time.Time, r PageResult) {
 	h := l.pageHistory()
 	h.own.add(now, r.Page, r.Failed)
+	if !r.Failed && !h.hasFailed.Load() {
+		return
+	}
 	switch slot, client := h.findClient(r.Client); {
 	case r.Failed:
+		h.hasFailed.Store(true)
 		slot.Store(client)
 	case slot.Load() == client:
 		slot.Store(0)
@@ -147,6 +151,7 @@ type pageHistory struct {
 	own           pageLog
 	announced     pageLog            // one entry for each beat with responses
 	failedClients [256]atomic.Uint32 // the hashes of clients whose last page has failed
+	hasFailed     atomic.Bool        // failedClients has ever had one
 }
 
 // pageHistory returns the member's history, which it allocates on first use.

@@ -229,6 +229,16 @@ func hashName(length int, first, last byte) uint8 {
 	return uint8(length)*9 ^ (first|0x20)<<3 ^ (last|0x20)*5
 }
 
+// lookupExactID is like lookupID for any bytes, but finds only the usual spelling of a name. name
+// must not be empty.
+func lookupExactID(name []byte) ID {
+	id := idsByHash.first[hashName(len(name), name[0], name[len(name)-1])]
+	for id != Unknown && string(name) != knownHeaders[id].name {
+		id = idsByHash.next[id]
+	}
+	return id
+}
+
 // equalKnownName compares two tokens, ignoring case. Setting bit 5 is enough to fold case, as long
 // as known contains only letters, digits and hyphens.
 func equalKnownName[S ~string | ~[]byte](name []byte, known S) bool {

@@ -1,6 +1,7 @@
 package h1
 
 import (
+	"bytes"
 	"encoding/binary"
 	"math/bits"
 )
@@ -12,18 +13,25 @@ func (s *Section) readPlainHeaders(buf []byte, maxHeaders int) {
 	start := s.parser.lineStart
 	for len(s.Fields) < maxHeaders && start < len(buf) {
 		line := buf[start:]
-		colon := classPrefixLen(line, isTokenChar)
-		if colon == 0 || colon+2 >= len(line) || line[colon] != ':' || line[colon+1] != ' ' {
+		colon := bytes.IndexByte(line, ':')
+		if colon <= 0 || colon+2 >= len(line) || line[colon+1] != ' ' {
 			break
+		}
+		name := line[:colon:colon]
+		id := lookupExactID(name) // a known name needs no check
+		if id == Unknown {
+			if !ValidToken(name) {
+				break
+			}
+			id = lookupID(name)
 		}
 		rest := line[colon+2:]
 		n := indexControl(rest)
 		if n == 0 || n+1 >= len(rest) || rest[n] != '\r' || rest[n+1] != '\n' || rest[0] == ' ' || rest[n-1] == ' ' {
 			break
 		}
-		id := lookupID(line[:colon])
 		s.presentIDs |= 1 << (id & 63)
-		s.Fields = append(s.Fields, Field{Name: line[:colon:colon], Value: rest[:n:n], ID: id})
+		s.Fields = append(s.Fields, Field{Name: name, Value: rest[:n:n], ID: id})
 		start += colon + n + len(": \r\n")
 	}
 	s.parser.lineStart, s.parser.scannedTo = start, start

@@ -6,6 +6,8 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+
+	"golang.org/x/net/http/httpguts"
 )
 
 // Element is one proxy's entry in a Forwarded header (RFC 7239).
@@ -198,19 +200,7 @@ func FormatNode(a netip.Addr) string {
 }
 
 // isToken reports whether s is a token (RFC 9110, section 5.6.2).
-func isToken(s string) bool {
-	if len(s) == 0 {
-		return false
-	}
-	for i := range len(s) {
-		c := s[i]
-		letter := ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') || ('0' <= c && c <= '9')
-		if !letter && strings.IndexByte("!#$%&'*+-.^_`|~", c) < 0 {
-			return false
-		}
-	}
-	return true
-}
+func isToken(s string) bool { return httpguts.ValidHeaderFieldName(s) }
 
 // ParseNode parses an address from X-Forwarded-For or Forwarded (RFC 7239, section 6). The port is
 // optional and may be obfuscated. An IPv6 address may be bracketed or, as in X-Forwarded-For, bare.
