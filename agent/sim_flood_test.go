@@ -31,7 +31,7 @@ type floodedSite struct {
 	*simCluster
 	seed    uint64
 	entry   *simHost
-	clients atomic.Int64
+	clients, requests atomic.Int64
 
 	mu     sync.Mutex
 	random *rand.Rand
@@ -50,6 +50,8 @@ func (s *floodedSite) ServeHTTP(_ http.ResponseWriter, r *http.Request) {
 	switch r.URL.Path {
 	case "/poll":
 		pace.Sleep(r.Context(), s.pollTime)
+		return
+	case "/app.js":
 		return
 	case "/stuck":
 		<-r.Context().Done()
@@ -107,9 +109,18 @@ type floodClient struct {
 var floodVisitor = floodClient{"/item/", browserAccept, true, 10 * time.Second}
 
 func (s *floodedSite) request(f floodClient) (ok bool) {
-	n := s.clients.Add(1)
-	client := s.newClientOn(s.network.Boot(netip.AddrFrom4([4]byte{100, byte(n), byte(n >> 8), 1})))
+	client := s.newStranger()
 	defer client.CloseIdleConnections()
+	return s.send(client, f)
+}
+
+func (s *floodedSite) newStranger() *simClient {
+	n := s.clients.Add(1)
+	return s.newClientOn(s.network.Boot(netip.AddrFrom4([4]byte{100, byte(n), byte(n >> 8), 1})))
+}
+
+func (s *floodedSite) send(client *simClient, f floodClient) (ok bool) {
+	n := s.requests.Add(1)
 	client.Timeout = f.patience
 	req, _ := http.NewRequestWithContext(s.ctx, http.MethodGet, fmt.Sprint("http://", s.entry.addr, f.target, n), nil)
 	req.Host = "www.example"
@@ -145,6 +156,26 @@ func (s *floodedSite) startPolls(n int, gap time.Duration) *crowdResults {
 		s.tasks.Go(func() {
 			for pause := time.Duration(i) * gap; pace.Sleep(s.ctx, pause); pause = 50 * time.Millisecond {
 				results.add(s.request(floodClient{"/poll?since=", "*/*", true, s.pollTime + 20*time.Second}))
+			}
+		})
+	}
+	return results
+}
+
+// startPagesWithPolls starts n browsers that load scripts, and then keep polling. A poll
+// fails if it waits a second to reach the application.
+func (s *floodedSite) startPagesWithPolls(n int, gap time.Duration) *crowdResults {
+	results := new(crowdResults)
+	for i := range n {
+		s.tasks.Go(func() {
+			client := s.newStranger()
+			defer client.CloseIdleConnections()
+			pace.Sleep(s.ctx, time.Duration(i)*gap)
+			for range 2 {
+				s.send(client, floodClient{"/app.js?v=", "*/*", true, floodVisitor.patience})
+			}
+			for pace.Sleep(s.ctx, 50*time.Millisecond) {
+				results.add(s.send(client, floodClient{"/poll?since=", "*/*", true, s.pollTime + time.Second}))
 			}
 		})
 	}
@@ -249,12 +280,23 @@ func TestLongPollsThatBeginBesideACrawlerOnAQuietPath(t *testing.T) {
 	drawPollTime := func(s *floodedSite, random *rand.Rand) {
 		s.pollTime = pickOne(random, 6*time.Second, 8*time.Second, 25*time.Second)
 	}
-	forFloodedSites(t, []float64{0.1, 0.2, 0.05, 0.08}, drawPollTime, func(s *floodedSite, random *rand.Rand, visitors *crowdResults) []float64 {
-		s.arrive(floodClient{"/search?q=", "*/*", false, 30 * time.Second}, 0, pickOne(random, 2.0, 4)*poolCores/s.search)
-		time.Sleep(pickOne(random, 5*time.Second, 20*time.Second, time.Minute))
-		polls := s.startPolls(pickOne(random, 10, 30, 100), pickOne(random, 0, 400*time.Millisecond))
-		return append(measure(time.Minute, visitors, polls), measure(time.Minute, visitors, polls)...)
-	})
+	for _, row := range []struct {
+		name       string
+		startPolls func(*floodedSite, int, time.Duration) *crowdResults
+		limits     []float64
+	}{
+		{"visitors", (*floodedSite).startPagesWithPolls, []float64{0.1, 0.01, 0.02, 0.01}},
+		{"strangers", (*floodedSite).startPolls, []float64{0.1, 0.2, 0.02, 0.05}},
+	} {
+		t.Run(row.name, func(t *testing.T) {
+			forFloodedSites(t, row.limits, drawPollTime, func(s *floodedSite, random *rand.Rand, visitors *crowdResults) []float64 {
+				s.arrive(floodClient{"/search?q=", "*/*", false, 30 * time.Second}, 0, pickOne(random, 2.0, 4)*poolCores/s.search)
+				time.Sleep(pickOne(random, 5*time.Second, 20*time.Second, time.Minute))
+				polls := row.startPolls(s, pickOne(random, 10, 30, 100), pickOne(random, 0, 400*time.Millisecond))
+				return append(measure(time.Minute, visitors, polls), measure(time.Minute, visitors, polls)...)
+			})
+		})
+	}
 }
 
 //ci:slow

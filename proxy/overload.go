@@ -23,6 +23,11 @@ import (
 
 // admitAtOrigin counts the request at the local origin, unless that exceeds the front's limit.
 func (at *attempt) admitAtOrigin() bool {
+	return at.origin.Meter.Admit(&at.metered, at.start, at.job())
+}
+
+// job describes the request to the meter of the local origin.
+func (at *attempt) job() admit.Job {
 	job := admit.Job{Class: at.x.endpointKey(), Limit: math.Inf(1), Stream: at.isStream, Pinned: at.pinned}
 	job.File, job.Page = at.class.IsFile(), at.x.isPageLoad()
 	job.Poll = at.isStream && !at.x.isDeclaredStream()
@@ -32,7 +37,15 @@ func (at *attempt) admitAtOrigin() bool {
 	if limit, ok := at.x.hopLoadLimit(); ok {
 		job.Limit = limit
 	}
-	return at.origin.Meter.Admit(&at.metered, at.start, job)
+	if !job.Page && !job.File && at.x.isFromVisitor() {
+		job.Visitor = at.x.clientKey() | 1
+	}
+	return job
+}
+
+// isFromVisitor reports whether a known address sends the request from a page or with credentials.
+func (x *exchange) isFromVisitor() bool {
+	return x.reputation == overload.Regular && (x.req.Has(h1.Referer) || x.req.Has(h1.Cookie) || x.req.Has(h1.Authorization))
 }
 
 // isAnonymousGet reports whether a request cannot be part of a login or a purchase.
@@ -52,9 +65,7 @@ func (at *attempt) awaitAdmission() error {
 		defer at.span.recordOverloadQueue(x)
 	}
 	at.metQueue = true
-	at.metered.SetGroups(at.source().Groups())
-	admitted := make(chan struct{})
-	at.metered.OnAdmit(func() { close(admitted) })
+	admitted := at.joinQueue()
 	x.timeouts.startPhase(x.now, x.responseHeaderTimeout())
 	ctx, cancel := context.WithDeadline(context.Background(), x.timeouts.deadline())
 	defer cancel()
@@ -77,12 +88,28 @@ func (at *attempt) awaitAdmission() error {
 			at.origin.Meter.WorkLoad(x.updateNow())
 		case <-admitted:
 			x.updateNow()
-			return nil
+			if at.metered.IsAtGate() || !x.expectsStream() {
+				return nil
+			}
+			at.isStream = true
+			at.metered.MoveToGate(at.job())
+			if !at.metered.Queued() {
+				return nil
+			}
+			admitted = at.joinQueue()
 		case <-ctx.Done():
 			at.undelivered = true
 			return failure.New(reason, nil)
 		}
 	}
+}
+
+// joinQueue returns a channel that is closed when the queued request may be sent.
+func (at *attempt) joinQueue() <-chan struct{} {
+	at.metered.SetGroups(at.source().Groups())
+	admitted := make(chan struct{})
+	at.metered.OnAdmit(func() { close(admitted) })
+	return admitted
 }
 
 // clientInCluster reports whether the client runs on a host of the cluster. It may be the

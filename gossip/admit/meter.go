@@ -140,6 +140,9 @@ type Job struct {
 	File   bool    // its path is that of a static file
 	Page   bool    // a browser's navigation, which is never a long poll
 	Search bool    // an anonymous GET with a query, which goes last in a queue if it is costly
+
+	// Visitor identifies the address of a client that is known to use the site. It is 0 for others.
+	Visitor uint64
 }
 
 // Admit counts a request that is being sent to the origin, and stores it in r. The caller must call
@@ -165,7 +168,7 @@ func (m *Meter) Admit(r *Metered, now time.Time, job Job) bool {
 		m.waiting++
 	}
 	if r.gate != nil {
-		m.enterGate(r)
+		m.enterGate(r, &job)
 	}
 	m.inFlight++
 	m.arrivals++
@@ -227,6 +230,9 @@ func (m *Meter) endRequest(r *Metered, now time.Time, result node.Result, took t
 	}
 	if r.path != nil {
 		m.releasePath(r)
+	}
+	if r.visitor != 0 {
+		m.polls.releaseVisitor(r.visitor)
 	}
 	if r.waiting {
 		m.waiting--

@@ -23,6 +23,7 @@ type Metered struct {
 	path, typical    *pathTime           // see pathTable.find; path is nil for a stream
 	entry            *QueueEntry[waiter] // nil if it was not queued
 	gate             *pollGate           // nil unless it is a supposed long poll
+	visitor          uint64              // not 0 if it has passed a full gate
 	pinned, waiting  bool
 	isFile, isPage   bool
 	light, mayBePoll bool

@@ -14,6 +14,9 @@ import (
 // many requests at the origin as it has had beside timely pages, and the others wait. It may try
 // twice as many while pages are timely, so real polls soon regain their number. The paths take turns
 // at trying, or else a crawler would spoil the trials of the polls. They never take a page's place.
+//
+// A trial needs timely pages, which a crawler can prevent for longer than a poll's client waits. So
+// each known visitor may also have a few polls beyond the gates.
 
 const (
 	// A page is late after so many typical times, and at least maxWorkSeconds.
@@ -24,6 +27,8 @@ const (
 	gateOpenDelay = 30 * time.Second
 	// idleHalfLife is how quickly late pages outdate what timely ones have shown.
 	idleHalfLife = 30 * time.Second
+	// maxVisitorPolls is how many requests of one address may pass full gates.
+	maxVisitorPolls = 2
 	// Gates widen at most once per gateStep. Without pages to judge by, they do so after quietGateStep.
 	gateStep, quietGateStep = maxWorkSeconds * time.Second, 8 * time.Second
 )
@@ -45,6 +50,7 @@ type pollGates struct {
 	isClosed bool
 	open     int // in all gates
 	queued   int
+	visitors map[uint64]int // the requests beyond the gates, by Job.Visitor
 
 	unanswered int           // pages since the last one that ended in time
 	dueAt      time.Duration // when the second of them is late
@@ -89,17 +95,30 @@ func (p *pollGates) holdsBack(class uint64) bool {
 // isFull reports whether a further request of the path must wait.
 func (p *pollGates) isFull(g *pollGate) bool {
 	if judged := &p.gates[p.turn]; p.isTrying && (g == judged || judged.queue.Len() == 0) {
-		return p.isClosed && g.open+g.abandoned > int(2*g.idle)
+		return p.isClosed && g.open+g.abandoned > int(g.trial())
 	}
 	return p.isClosed && g.open+g.abandoned > int(g.idle)
 }
 
+// trial returns the number that replaces idle in a trial. Work is tried in small steps.
+func (g *pollGate) trial() float64 {
+	if g.isWork {
+		return min(2*g.idle, g.idle+1)
+	}
+	return 2 * g.idle
+}
+
 // enterGate counts a request at its gate, and queues it if necessary.
-func (m *Meter) enterGate(r *Metered) {
+func (m *Meter) enterGate(r *Metered, job *Job) {
 	g := r.gate
 	if !m.polls.isFull(g) {
 		g.open++
 		m.polls.open++
+		return
+	}
+	isShort := r.typical != nil && r.typical.seconds > 0 && r.typical.seconds < minPollTime.Seconds()
+	if !isShort && m.polls.admitVisitor(job.Visitor) {
+		r.gate, r.visitor = nil, job.Visitor
 		return
 	}
 	if g.queue == nil {
@@ -108,6 +127,46 @@ func (m *Meter) enterGate(r *Metered) {
 	r.entry = g.queue.Add(m.createdAt.Add(m.updatedAt), waiter{}, QueueGroups{})
 	m.polls.queued++
 }
+
+// admitVisitor counts a request beyond the gates, if its visitor may have another.
+func (p *pollGates) admitVisitor(visitor uint64) bool {
+	if visitor == 0 || p.visitors[visitor] >= maxVisitorPolls {
+		return false
+	}
+	if p.visitors == nil {
+		p.visitors = map[uint64]int{}
+	}
+	p.visitors[visitor]++
+	return true
+}
+
+func (p *pollGates) releaseVisitor(visitor uint64) {
+	p.visitors[visitor]--
+	if p.visitors[visitor] == 0 {
+		delete(p.visitors, visitor)
+	}
+}
+
+// MoveToGate is for a request that has just left the queue, and passes for a long poll by now. As a
+// stream it would free its place for the next one, until the whole queue was at the origin. So it
+// starts over at its gate, where it may be Queued again.
+func (r *Metered) MoveToGate(job Job) {
+	m := r.meter
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.releasePath(r)
+	r.path, r.typical, r.entry = nil, nil, nil
+	r.gate, r.waiting = m.polls.find(job.Class), true
+	m.waiting++
+	if r.gate != nil {
+		m.enterGate(r, &job)
+	}
+	m.admitQueued()
+	m.publishLoad()
+}
+
+// IsAtGate reports whether a Queued request waits as a supposed long poll.
+func (r *Metered) IsAtGate() bool { return r.gate != nil }
 
 // passGate moves a request from the gate's queue to the origin.
 func (m *Meter) passGate(g *pollGate, e *QueueEntry[waiter]) {
