@@ -43,6 +43,20 @@ func TestOtherWorkLooksAtMostFull(t *testing.T) {
 	}
 }
 
+func TestAvoidedHostRelievesAFullOneInAWeightedFarm(t *testing.T) {
+	for seed := range uint64(20) {
+		f, loaded := newLoadedFarm("a slots=4\nb slots=4 weight=2", noCPUFree)
+		req := candidacytest.Request(f)
+		req.Rand = candidacytest.Rand(seed)
+		for range 9 {
+			selectFrom(req, "auto")[0].Live.Start()
+		}
+		if n := loaded.Live.Active(); n < 2 || n > 3 {
+			t.Errorf("seed %d: a has %d of 9 requests, want 2 or 3", seed, n)
+		}
+	}
+}
+
 func TestHalfFreeHostFillsHalfAsQuickly(t *testing.T) {
 	f, loaded := newLoadedFarm("a slots=16\nb slots=16", halfFree)
 	order := fill(f, 12)

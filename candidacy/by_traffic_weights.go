@@ -37,10 +37,10 @@ func (s scoring) chooseByWeight(in []*node.Member, owed *owedTurns) int {
 	leastLoaded, minLoad := 0, math.Inf(1) // relative to weighted capacity
 	var allBusy, allCapacity, othersBusy, othersCapacity float64
 	for i, m := range in {
-		busy := s.work(m)
-		if load := s.penalize(m, (busy+1)/m.WeightedCapacity()); load < minLoad {
+		if load := s.penalize(m, (s.work(m)+1)/m.WeightedCapacity()); load < minLoad {
 			leastLoaded, minLoad = i, load
 		}
+		busy := s.activeRequests(m)
 		allBusy, allCapacity = allBusy+busy, allCapacity+m.WeightedCapacity()
 		if m.Weight() != weight {
 			othersBusy, othersCapacity = othersBusy+busy, othersCapacity+m.WeightedCapacity()
@@ -69,15 +69,20 @@ func (s *scoring) drawByWeight(in []*node.Member) int {
 }
 
 // swapTurn returns drawn, or a member of another weight if drawn is full or owes it a turn. That
-// member must be below level, the farm's load per weighted capacity, which protects a canary.
+// member must be below level, the farm's load per weighted capacity, which protects a canary. One with
+// other work must also be the cheaper.
 func (s *scoring) swapTurn(in []*node.Member, drawn int, level float64, owed *owedTurns) int {
 	best, mostOwed := drawn, owed.of(in[drawn]).Load()
-	if !s.hasFreeWorker(in[drawn], level) {
+	if !s.hasFreeWorker(in[drawn], s.work(in[drawn]), level) {
 		mostOwed = math.MinInt32
 	}
 	for i, m := range in {
-		if n := owed.of(m).Load(); n > mostOwed && m.Weight() != in[drawn].Weight() && s.hasFreeWorker(m, level) &&
-			s.work(m) < level*m.WeightedCapacity() && s.penalize(m, 1) == 1 && s.req.errorLoad(m) == 0 {
+		n := owed.of(m).Load()
+		if n <= mostOwed || m.Weight() == in[drawn].Weight() || (m.Other.Share > 0 && s.cost(m) >= s.cost(in[drawn])) {
+			continue
+		}
+		if busy := s.activeRequests(m); s.hasFreeWorker(m, busy, level) && busy < level*m.WeightedCapacity() &&
+			s.penalize(m, 1) == 1 && s.req.errorLoad(m) == 0 {
 			best, mostOwed = i, n
 		}
 	}
@@ -88,12 +93,12 @@ func (s *scoring) swapTurn(in []*node.Member, drawn int, level float64, owed *ow
 	return best
 }
 
-// hasFreeWorker reports whether the member is below its capacity or, if that is unknown, below its
-// part of the farm's load.
-func (s *scoring) hasFreeWorker(m *node.Member, level float64) bool {
-	switch busy := s.activeRequests(m); {
+// hasFreeWorker reports whether a member with so many requests is below its capacity or, if that is
+// unknown, below its part of the farm's load.
+func (s *scoring) hasFreeWorker(m *node.Member, busy, level float64) bool {
+	switch {
 	case m.Physical == nil:
-		return s.work(m) < m.Capacity()
+		return busy < m.Capacity()
 	case m.Physical.Capacity > 0:
 		return busy < m.Physical.Capacity
 	default:
