@@ -2,6 +2,7 @@ package admit
 
 import (
 	"math"
+	"slices"
 	"testing"
 	"time"
 
@@ -94,6 +95,59 @@ func TestKnownPollsPassAClosedGate(t *testing.T) {
 	l.endAfter(0, node.Completed, polls)
 	l.start(labPoll, 95)
 	l.wantQueued(t, "after late pages", 0)
+}
+
+func TestVisitorsPollsPassAClosedGate(t *testing.T) {
+	l := newMeterLab()
+	l.stall()
+	l.start(labPoll, 1)
+	poll := labPoll
+	var open []*Metered
+	for poll.Visitor = 1; poll.Visitor <= 100; poll.Visitor++ {
+		open = append(open, l.start(poll, maxVisitorPolls)...)
+	}
+	l.wantQueued(t, "with many visitors", 0)
+	poll.Visitor = 1
+	l.start(poll, 30)
+	l.wantQueued(t, "with a crawler at one address", 30)
+	l.endAfter(0, node.Completed, open)
+	if n := len(l.polls.visitors); n != 0 {
+		t.Errorf("the meter remembers %d visitors without a poll", n)
+	}
+}
+
+func TestQueuedRequestsThatBecomePollsWaitAtTheirGate(t *testing.T) {
+	l := newMeterLab()
+	search := Job{Class: labPoll.Class, Limit: math.Inf(1)}
+	l.endAfter(time.Second, node.Completed, l.start(search, 1))
+	l.stall()
+	l.Restore(MeterState{PageSeconds: .1, Limit: 3})
+	pages, queued := l.start(labPage, 3), l.start(search, 30)
+	l.wantQueued(t, "at the limit", 30)
+	l.endAfter(0, node.Completed, pages)
+	for range queued {
+		i := slices.IndexFunc(queued, func(r *Metered) bool { return r.Queued() && !r.IsAtGate() && r.entry.Value.admitted })
+		if i < 0 {
+			t.Fatal("a request has kept its place")
+		}
+		queued[i].MoveToGate(labPoll)
+	}
+	l.wantQueued(t, "at the gate", 29)
+	l.endAfter(0, node.GaveUp, queued)
+	if l.inFlight != 0 || l.waiting != 0 || l.polls.open+l.polls.queued != 0 {
+		t.Errorf("at the end, %d requests are in flight, %d wait, and the gates are %+v", l.inFlight, l.waiting, l.polls)
+	}
+}
+
+func TestWorkIsTriedInSmallSteps(t *testing.T) {
+	for _, row := range []struct {
+		gate pollGate
+		want float64
+	}{{pollGate{idle: 7}, 14}, {pollGate{idle: 7, isWork: true}, 8}, {pollGate{idle: .5, isWork: true}, 1}} {
+		if got := row.gate.trial(); got != row.want {
+			t.Errorf("%+v: the trial has %v, want %v", row.gate, got, row.want)
+		}
+	}
 }
 
 func TestWaitForOrphansEnds(t *testing.T) {
