@@ -29,8 +29,8 @@ type floodedSite struct {
 	hasFront     bool
 
 	*simCluster
-	seed    uint64
-	entry   *simHost
+	seed              uint64
+	entry             *simHost
 	clients, requests atomic.Int64
 
 	mu     sync.Mutex

@@ -55,13 +55,16 @@ func (n *sessionCookieNames) add(names []string) {
 }
 
 func (n *sessionCookieNames) contains(name string) bool {
-	return name != "" && n.initials[name[0]] && (slices.Contains(n.plain, name) || slices.Contains(n.prefixed, name))
+	return slices.Contains(n.plain, name) || slices.Contains(n.prefixed, name)
 }
 
 // isAnySent reports whether the request has one of the cookies.
 func (n *sessionCookieNames) isAnySent(req *Request) bool {
 	for _, c := range req.cookies() {
-		if n.contains(c.name) {
+		if !n.initials[c[0]] {
+			continue
+		}
+		if name, _, ok := c.cut(); ok && n.contains(name) {
 			return true
 		}
 	}

@@ -31,7 +31,7 @@ type Chain struct {
 	withoutLoadFilters *Chain // nil if the chain has none
 
 	// preparedKey is the key in node.Farm.Prepared. Chains with the same steps share it.
-	preparedKey unique.Handle[chainIdentity]
+	preparedKey unique.Handle[node.PreparedKey]
 }
 
 // sessionSteps sums up the steps that matter to [Sessions].
@@ -46,11 +46,6 @@ func (c *Chain) findSessionSteps() {
 		c.sessionMatcher, c.cookie = cmp.Or(c.sessionMatcher, s.sessionMatcher), cmp.Or(s.cookie, c.cookie)
 		c.hashes, c.staysLocal = c.hashes || s.hashes, c.staysLocal || s.staysLocal
 	}
-}
-
-type chainIdentity struct {
-	registry *Registry
-	steps    string
 }
 
 // StepError is an error in one step of a chain.
@@ -91,7 +86,7 @@ func (r *Registry) Parse(lines []string) (*Chain, []*StepError) {
 		return nil, errs
 	}
 	c.dropCounts = make([]atomic.Uint64, len(c.steps))
-	c.preparedKey = unique.Make(chainIdentity{r, fmt.Sprintf("%q", c.stepTexts)})
+	c.preparedKey = unique.Make(node.PreparedKey{Registry: r, Steps: fmt.Sprintf("%q", c.stepTexts)})
 	c.findSessionSteps()
 	c.adaptToSessionCookies()
 	c.exemptSessionsFromSlowStart()

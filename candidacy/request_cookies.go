@@ -2,13 +2,17 @@ package candidacy
 
 import "strings"
 
-// requestCookie is a cookie of a request. Its strings point into the header.
-type requestCookie struct{ name, rawValue string }
+// requestCookie is the text of a cookie, which is not empty, and points into the request's header.
+type requestCookie string
 
-func (c requestCookie) value() string { return strings.Trim(c.rawValue, `"`) }
+// cut returns the name and the value. ok is false if there is no equals sign.
+func (c requestCookie) cut() (name, value string, ok bool) {
+	name, value, ok = strings.Cut(strings.TrimSpace(string(c)), "=")
+	return name, strings.Trim(value, `"`), ok
+}
 
 // cookies returns the request's cookies in order. Sessions ask several times for each request, so the
-// header is parsed once per decision, leniently (RFC 6265, section 5.4).
+// header is split once per decision, leniently (RFC 6265, section 5.4).
 func (r *Request) cookies() []requestCookie {
 	if !r.hasParsedCookies {
 		r.parseCookies()
@@ -25,9 +29,11 @@ func (r *Request) parseCookies() {
 			if i := strings.IndexByte(pair, ';'); i >= 0 {
 				pair, rest = pair[:i], pair[i+1:]
 			}
-			pair = strings.TrimSpace(pair)
-			if i := strings.IndexByte(pair, '='); i >= 0 {
-				r.cookieBuf = append(r.cookieBuf, requestCookie{pair[:i], pair[i+1:]})
+			for pair != "" && (pair[0] == ' ' || pair[0] == '\t') {
+				pair = pair[1:]
+			}
+			if pair != "" {
+				r.cookieBuf = append(r.cookieBuf, requestCookie(pair))
 				r.mayHavePin = r.mayHavePin || strings.HasPrefix(pair, defaultCookieName)
 			}
 		}
@@ -42,9 +48,10 @@ func (r *Request) hasPinLikeCookie() bool { return len(r.cookies()) > 0 && r.may
 func (r *Request) cookieValues(name string) []string {
 	cookies := r.cookies()
 	r.valueBuf = r.valueBuf[:0]
-	for i := range cookies {
-		if cookies[i].name == name {
-			r.valueBuf = append(r.valueBuf, cookies[i].value())
+	for _, c := range cookies {
+		if len(c) > len(name) && c[len(name)] == '=' && string(c[:len(name)]) == name {
+			_, value, _ := c.cut()
+			r.valueBuf = append(r.valueBuf, value)
 		}
 	}
 	return r.valueBuf

@@ -207,8 +207,9 @@ func hashSession(req *Request) uint64 {
 	address := req.Client.As16()
 	key, best := hashBytes(address[:]), sharedSession
 	for _, c := range req.cookies() {
-		if kind := classifyCookie(c.name, c.value()); kind > best && !strings.HasPrefix(c.value(), laravelID) {
-			key, best = hashBytes(c.value()), kind
+		name, value, ok := c.cut()
+		if kind := classifyCookie(name, value); ok && kind > best && !strings.HasPrefix(value, laravelID) {
+			key, best = hashBytes(value), kind
 		}
 	}
 	return key

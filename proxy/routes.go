@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync"
 
+	"backhand/candidacy"
 	"backhand/proxy/internal/routing/router"
 	"backhand/proxy/internal/upstream/hedging"
 	"backhand/proxy/route"
@@ -13,6 +14,8 @@ import (
 type Routes struct {
 	set *router.Routes
 	all []*balancedRoute // by the index of the route
+
+	sessions map[string]*candidacy.Sessions // by farm
 }
 
 // NewRoutes compiles the routes, or returns all their errors.
@@ -31,6 +34,10 @@ func NewRoutes(list []route.Route) (*Routes, error) {
 		b.prefix, b.to = r.ReversiblePrefixes()
 		b.addSides()
 		rs.all = append(rs.all, b)
+	}
+	rs.sessions = newSessions(rs)
+	for _, b := range rs.all {
+		b.sessions = rs.sessions[b.Farm]
 	}
 	return rs, nil
 }
@@ -53,8 +60,9 @@ type balancedRoute struct {
 	label        string // unique name for metrics and logs
 	prefix, to   string // for mapping the URLs in responses back
 
-	sides         []*balancedRoute // see addSides; nil without Split
-	derivedRoutes sync.Map         // see applyChain
+	sessions      *candidacy.Sessions // of its farm; nil if they must be looked up
+	sides         []*balancedRoute    // see addSides; nil without Split
+	derivedRoutes sync.Map            // see applyChain
 }
 
 // copySettings returns a route with its own copy of the settings of r, and without state.

@@ -10,7 +10,7 @@ import (
 	"backhand/proxy/internal/routing/router"
 )
 
-// newSessions returns the sessions of the farms that the routes name. rs may be nil.
+// newSessions returns the sessions of the farms that the routes name.
 func newSessions(rs *Routes) map[string]*candidacy.Sessions {
 	chains := map[string][]*candidacy.Chain{}
 	all := slices.Clone(rs.compiled().All())
@@ -36,13 +36,16 @@ func newSessions(rs *Routes) map[string]*candidacy.Sessions {
 }
 
 // sessionsOf returns the sessions of a farm, or nil if they do not apply. sticky is the setting of
-// the request's routes.
-func (s *site) sessionsOf(farm string, sticky *bool) *candidacy.Sessions {
+// the request's routes. rt may be nil.
+func (s *site) sessionsOf(farm string, rt *balancedRoute, sticky *bool) *candidacy.Sessions {
 	if (sticky != nil && !*sticky) || (sticky == nil && s.UnpinnedFarms[farm]) {
 		return nil
 	}
-	if known := s.sessions[farm]; known != nil {
-		return known
+	if rt != nil && rt.sessions != nil && rt.Farm == farm {
+		return rt.sessions
+	}
+	if s.Routes != nil && s.Routes.sessions[farm] != nil {
+		return s.Routes.sessions[farm]
 	}
 	return candidacy.NewSessions(farm, false, nil) // a fallback, or the farm of a routing cookie
 }
@@ -89,7 +92,7 @@ func (x *exchange) unpinOtherSides(lines []string) []string {
 	sc.setRequest(x)
 	for farm := range x.route.Split {
 		sc.req.Farm = x.site.farmOf(snap, farm)
-		if s := x.site.sessionsOf(farm, nil); s != nil && farm != x.outcome.Farm {
+		if s := x.site.sessionsOf(farm, nil, nil); s != nil && farm != x.outcome.Farm {
 			if name := s.FindPin(&sc.req); name != "" && name != own {
 				lines = append(lines, name+"="+rest) // that farm has no such member
 			}

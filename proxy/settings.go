@@ -13,7 +13,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"backhand/candidacy"
 	"backhand/gossip/admit"
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
@@ -154,9 +153,8 @@ type site struct {
 	hasCopies     bool // some route has keep_copies
 	hasConditions bool // some route has a condition
 
-	sessions       map[string]*candidacy.Sessions // by farm; see sessionsOf
-	hiddenCookies  []string                       // see the function hiddenCookies
-	filtersCookies bool                           // some cookies are withheld from members
+	hiddenCookies  []string // see the function hiddenCookies
+	filtersCookies bool     // some cookies are withheld from members
 }
 
 // Defaults for Settings.
@@ -210,7 +208,7 @@ func newSite(s *Settings) *site {
 	}
 	st.hasHedges = s.Routes != nil && slices.ContainsFunc(s.Routes.all, (*balancedRoute).hedgingEnabled)
 	st.hasCopies = slices.ContainsFunc(s.Routes.compiled().All(), func(r *router.Route) bool { return r.KeepCopies > 0 })
-	st.sessions, st.hiddenCookies = newSessions(s.Routes), hiddenCookies(s.Routes)
+	st.hiddenCookies = hiddenCookies(s.Routes)
 	st.filtersCookies = s.Cookie != nil || len(st.hiddenCookies) > 0
 	st.defaultOrigin, st.hasConditions = s.findDefaultOrigin(), s.Routes.compiled().HasConditions()
 	st.table = s.newTable(s.Status != nil)

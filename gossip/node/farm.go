@@ -3,6 +3,7 @@ package node
 import (
 	"slices"
 	"time"
+	"unique"
 )
 
 // Farm is a backend pool: a set of members that provide the same service.
@@ -31,7 +32,7 @@ type Farm struct {
 
 	// Prepared holds data that chains precompute, each under its own key; see package candidacy. It
 	// is written only before the snapshot is published.
-	Prepared map[any]any
+	Prepared map[unique.Handle[PreparedKey]]any
 
 	maxLongPolls int64     // how many lingering requests of a member count as long polls
 	Mix          StatusMix // of the median member
@@ -163,4 +164,10 @@ func Mix(v uint64) uint64 {
 	v = (v ^ v>>30) * 0xbf58476d1ce4e5b9
 	v = (v ^ v>>27) * 0x94d049bb133111eb
 	return v ^ v>>31
+}
+
+// PreparedKey identifies a chain in [Farm.Prepared].
+type PreparedKey struct {
+	Registry any // of package candidacy, which imports this one
+	Steps    string
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unique"
 )
 
 // Snapshot is an immutable view of the cluster, which requests read without locking. The status
@@ -147,7 +148,7 @@ func (s *Snapshot) addMember(m *Member, live *LiveSet) {
 func (s *Snapshot) getOrAddFarm(name string) *Farm {
 	f := s.byName[name]
 	if f == nil {
-		f = &Farm{FarmInfo: FarmInfo{Name: name}, Prepared: map[any]any{}}
+		f = &Farm{FarmInfo: FarmInfo{Name: name}, Prepared: map[unique.Handle[PreparedKey]]any{}}
 		s.byName[name] = f
 		s.Farms = append(s.Farms, f)
 	}

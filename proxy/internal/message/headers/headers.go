@@ -37,11 +37,12 @@ func AtMostOne(s *h1.Section, id h1.ID) (value []byte, ok bool) {
 
 // Values returns the values of a header, unless Connection lists it. Such a header was meant for
 // the previous hop, and clients can abuse that to have headers removed (CVE-2024-45410).
-func Values(s *h1.Section, id h1.ID) []string {
+func Values(s *h1.Section, id h1.ID) []string { return appendValues(nil, s, id) }
+
+func appendValues(out []string, s *h1.Section, id h1.ID) []string {
 	if !s.Has(id) {
-		return nil
+		return out
 	}
-	var out []string
 	for i := range s.Fields {
 		if f := &s.Fields[i]; f.ID == id && !f.Named {
 			out = append(out, UnsafeString(f.Value))
@@ -166,9 +167,12 @@ func (f *RequestValues) AppendHeader(dst []string, name string) []string {
 	if f.Section == nil {
 		return dst
 	}
+	if name == "Cookie" { // sessions read it for each request
+		return appendValues(dst, f.Section, h1.Cookie)
+	}
 	for i := range f.Section.Fields {
 		line := &f.Section.Fields[i]
-		if len(line.Name) == len(name) && !line.Named && (string(line.Name) == name || EqualFold(line.Name, name)) {
+		if !line.Named && EqualFold(line.Name, name) {
 			dst = append(dst, UnsafeString(line.Value))
 		}
 	}

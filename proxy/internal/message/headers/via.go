@@ -2,7 +2,10 @@ package headers
 
 import (
 	"bytes"
+	"encoding/binary"
+	"hash/maphash"
 	"iter"
+	"math/bits"
 	"slices"
 	"strings"
 
@@ -41,17 +44,12 @@ type Pass [8]byte
 
 const passParameter = "pass="
 
+var passSeed = maphash.MakeSeed() // only this process reads its passes
+
 // NewPass returns the pass from a listener to a farm.
 func NewPass(listener, farm string) (p Pass) {
-	sum := uint32(2166136261) // FNV-1a
-	for _, s := range [...]string{listener, " ", farm} {
-		for i := range len(s) {
-			sum = (sum ^ uint32(s[i])) * 16777619
-		}
-	}
-	for i := range p {
-		p[i] = "0123456789abcdef"[sum>>(4*i)&15]
-	}
+	sum := maphash.String(passSeed, listener) ^ bits.RotateLeft64(maphash.String(passSeed, farm), 32)
+	binary.LittleEndian.PutUint64(p[:], sum&0x0f0f0f0f0f0f0f0f+0x6161616161616161) // letters from a to p
 	return p
 }
 
