@@ -44,8 +44,8 @@ func (s *site) sessionsOf(farm string, rt *balancedRoute, sticky *bool) *candida
 	if rt != nil && rt.sessions != nil && rt.Farm == farm {
 		return rt.sessions
 	}
-	if s.Routes != nil && s.Routes.sessions[farm] != nil {
-		return s.Routes.sessions[farm]
+	if known := s.sessions[farm]; known != nil {
+		return known
 	}
 	return candidacy.NewSessions(farm, false, nil) // a fallback, or the farm of a routing cookie
 }

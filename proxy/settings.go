@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"backhand/candidacy"
 	"backhand/gossip/admit"
 	"backhand/gossip/node"
 	"backhand/proxy/h1"
@@ -153,8 +154,9 @@ type site struct {
 	hasCopies     bool // some route has keep_copies
 	hasConditions bool // some route has a condition
 
-	hiddenCookies  []string // see the function hiddenCookies
-	filtersCookies bool     // some cookies are withheld from members
+	sessions       map[string]*candidacy.Sessions // of Routes, which routed lacks
+	hiddenCookies  []string                       // see the function hiddenCookies
+	filtersCookies bool                           // some cookies are withheld from members
 }
 
 // Defaults for Settings.
@@ -209,6 +211,9 @@ func newSite(s *Settings) *site {
 	st.hasHedges = s.Routes != nil && slices.ContainsFunc(s.Routes.all, (*balancedRoute).hedgingEnabled)
 	st.hasCopies = slices.ContainsFunc(s.Routes.compiled().All(), func(r *router.Route) bool { return r.KeepCopies > 0 })
 	st.hiddenCookies = hiddenCookies(s.Routes)
+	if s.Routes != nil {
+		st.sessions = s.Routes.sessions
+	}
 	st.filtersCookies = s.Cookie != nil || len(st.hiddenCookies) > 0
 	st.defaultOrigin, st.hasConditions = s.findDefaultOrigin(), s.Routes.compiled().HasConditions()
 	st.table = s.newTable(s.Status != nil)
