@@ -103,6 +103,11 @@ func onlyRobots(r *http.Request) int {
 	return map[string]int{"*/*": http.StatusTooManyRequests}[r.Header.Get("Accept")]
 }
 
+// onlyVisitors returns a behavior that spares the agent's own requests.
+func onlyVisitors(status int) behavior {
+	return func(r *http.Request) int { return map[bool]int{true: status}[r.Header.Get("X-Forwarded-For") != ""] }
+}
+
 func listStories() map[string]story {
 	const (
 		good, bad     = "the release is good", "the release is bad"
@@ -167,6 +172,29 @@ func listStories() map[string]story {
 		},
 		"and are served again": {
 			visits: []visits{fewReaders}, change: answer(429, "/"), lasts: 2 * time.Minute, messages: []string{"429", "has recovered"},
+		},
+		"every visitor gets 400": {
+			visits: []visits{fewReaders}, change: onlyVisitors(400), level: broken, messages: []string{"X-Forwarded-For"},
+		},
+		"and the proxy is trusted again": {
+			hosts: 2, visits: []visits{readers}, change: onlyVisitors(400), lasts: 2 * time.Minute, messages: []string{"400", "has recovered"},
+		},
+		"a scanner gets 400": {
+			visits: []visits{fewReaders, crawler},
+			change: func(r *http.Request) int { return map[string]int{"*/*": 400}[r.Header.Get("Accept")] },
+		},
+		"a broken public page is made private": {
+			visits: []visits{fewReaders, {line: "GET /shop/a", every: 10 * time.Second}}, change: answer(500, "/shop/"),
+			then: func(s *storySite) { s.setRule(answer(403, "/shop/")) }, messages: []string{"/shop/a", "has recovered"},
+		},
+		"a robot is blocked from a broken page": {
+			visits: []visits{fewReaders, {line: "GET /shop/a", every: 10 * time.Second}}, change: answer(500, "/shop/"),
+			then: func(s *storySite) {
+				s.isQuiet.Store(true)
+				s.setRule(answer(403, "/shop/"))
+				visits{line: "GET /shop/a", header: asRobot}.send(s.newVisitor(77), s.fronts[len(s.fronts)-1])
+			},
+			level: broken, messages: []string{"/shop/a"},
 		},
 		"a crawler gets 429": {visits: []visits{fewReaders, crawler}, change: onlyRobots},
 		"one that poses as a browser": {

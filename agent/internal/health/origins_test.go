@@ -82,7 +82,7 @@ func TestAnOriginThatGoesDownIsLoggedOnce(t *testing.T) {
 	}
 	s.Health.NoteConnectFailure()
 	if got := said(); !strings.Contains(got, "the origin is down") || !strings.Contains(got, "farm=web") ||
-		!strings.Contains(got, "failed for a request") {
+		!strings.Contains(got, "not accepting connections") {
 		t.Errorf("origin went down: unexpected log %q", got)
 	}
 	for range 2 {

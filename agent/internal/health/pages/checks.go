@@ -46,6 +46,7 @@ type checks struct {
 	leastPause          time.Duration // see slowFactor
 	endedAt             time.Time
 	refusalAt           time.Time // when a client's refusal has last caused a round
+	hurriedAt           time.Time // see takeHurry
 	sampledAt           time.Time // when the sitemap was last read
 }
 
@@ -106,6 +107,16 @@ func (f *farm) findPause(now time.Time, inTrouble bool) time.Duration {
 		return slowPause
 	}
 	return calmPause
+}
+
+// takeHurry reports whether a round is due at once, because the checks have failed and the origin
+// works again. That happens at most once per roundPause.
+func (f *farm) takeHurry(now time.Time) bool {
+	isDue := f.hasRecovered.Swap(false) && f.own.Failed > 0 && now.Sub(f.hurriedAt) >= roundPause
+	if isDue {
+		f.hurriedAt = now
+	}
+	return isDue
 }
 
 // round holds the results of requesting all pages once. A page that hangs has several.

@@ -63,15 +63,17 @@ type Component struct {
 
 // farm is the state of one farm. Component.mu guards what is not atomic.
 type farm struct {
-	key        key
-	successes  atomic.Uint32 // since the last tick
-	hasPages   atomic.Bool   // it serves more than files
-	isInDoubt  atomic.Bool   // a request has failed since the last round of checks
-	hasRefused atomic.Bool   // likewise, a page that used to succeed has been refused, or was empty
-	isWaiting  atomic.Bool   // one of the agent's own requests is overdue
-	filter     atomic.Uint64 // see mayAwait
-	problem    atomic.Uint64 // identifies the oldest confirmed failure; 0 without one
-	siteTimes  atomic.Pointer[siteTimes]
+	key          key
+	successes    atomic.Uint32 // since the last tick
+	hasPages     atomic.Bool   // it serves more than files
+	isInDoubt    atomic.Bool   // a request has failed since the last round of checks
+	hasRefused   atomic.Bool   // likewise, a page that used to succeed has been refused, or was empty
+	isWaiting    atomic.Bool   // one of the agent's own requests is overdue
+	filter       atomic.Uint64 // see mayAwait
+	problem      atomic.Uint64 // identifies the oldest confirmed failure; 0 without one
+	failedInRow  atomic.Uint32 // pages of clients, also through a hop
+	hasRecovered atomic.Bool   // a page has ended such a run, or the origin is up again
+	siteTimes    atomic.Pointer[siteTimes]
 
 	record
 	checks
@@ -292,7 +294,7 @@ func (c *Component) update(ctx context.Context, name string, f *farm) []byte {
 	if origin := c.opt.Origins.Find(name); origin != nil && members.Self != nil {
 		f.watchMembers(s, members, origin, now)
 		mayAsk := isInService && !f.members.isInstalling && !f.isRunning
-		if mayAsk && now.Sub(f.endedAt) >= max(f.findPause(now, inTrouble), f.leastPause) {
+		if mayAsk && (f.takeHurry(now) || now.Sub(f.endedAt) >= max(f.findPause(now, inTrouble), f.leastPause)) {
 			c.startRound(ctx, f, origin)
 		}
 	}

@@ -51,6 +51,9 @@ func (c *Component) Record(o *proxy.Outcome) {
 	case o.Reason == "" && status == http.StatusTooManyRequests:
 		c.recordLimited(f, page, o)
 	case o.Reason == "":
+		if status == http.StatusBadRequest {
+			c.recordLimited(f, page, o)
+		}
 		c.recordRefusal(f, page, o)
 	}
 }
@@ -69,7 +72,7 @@ func (c *Component) recordRefusal(f *farm, page key, o *proxy.Outcome) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	f.addRefusal(urlKey(page, o.Target), o.Status, o.HasCredentials)
+	f.addRefusal(urlKey(page, o.Target), o.Status, o.HasCredentials, o.IsPageLoad || c.clients.get(clientKey(o))&wasServed != 0)
 }
 
 // isSuccess reports whether the client got what it asked for. A form is answered with a redirect,
@@ -116,6 +119,9 @@ func (c *Component) recordSuccess(f *farm, page key, o *proxy.Outcome) {
 	// A fatal error in PHP often gives an empty page with the status 200.
 	if o.Bytes == 0 && o.Status == http.StatusOK && o.Method == http.MethodGet {
 		f.hasRefused.Store(true)
+	}
+	if f.failedInRow.Load() > 0 && f.failedInRow.Swap(0) >= minFailures {
+		f.hasRecovered.Store(true)
 	}
 	url := urlKey(page, o.Target)
 	if c.urls.get(url) != wasServed {
@@ -181,12 +187,16 @@ func (c *Component) recordFailure(f *farm, page key, o *proxy.Outcome, status in
 		return
 	}
 	c.Doubt(o.Farm)
+	f.failedInRow.Add(1)
 	if o.Hop {
 		return
 	}
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if o.Abandoned && o.Start.Before(f.recoveredAt) { // it has waited in that outage
+		return
+	}
 	r := failure{
 		Site: c.siteOf(o.Host), Page: f.Failing[page].Page, URL: urlKey(page, o.Target), Reason: reason,
 		Since: o.Start, At: time.Now(), isPassing: slices.Contains(passingReasons, reason), IsLater: c.wasServedInProblem(f, page),

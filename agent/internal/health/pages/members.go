@@ -35,6 +35,7 @@ func (f *farm) watchMembers(s *node.Snapshot, members *node.Farm, origin *health
 	if f.members.ownState != before.ownState || f.members.homePage != before.homePage {
 		f.isUrgent = true
 		if self.Service.Ready {
+			f.hasRecovered.Store(!before.isReady)
 			origin.GiveUpPage()
 		}
 	}

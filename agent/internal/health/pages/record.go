@@ -22,6 +22,9 @@ const (
 	// Without further results, a failure is forgotten after doubtTime, or expiryTime if confirmed.
 	doubtTime, expiryTime = 30 * time.Minute, 24 * time.Hour
 
+	// minOutageTime tells an outage from failures that are in a row by chance.
+	minOutageTime = 3 * time.Second
+
 	// resultMemory is the time in which the weight of a result falls to 1/e.
 	resultMemory = 20 * time.Second
 	// A farm with minBusyRate pages per second also has a problem while steadyShare of them fail.
@@ -85,8 +88,9 @@ type record struct {
 	ExpiredAt   time.Time           `json:"expired_at,omitzero"`
 	HasPages    bool                `json:"has_pages,omitempty"` // farm.hasPages, only in the file
 
-	isUnsaved bool
-	servedAt  time.Time
+	isUnsaved   bool
+	servedAt    time.Time
+	recoveredAt time.Time // when the last outage of clients' pages has ended
 
 	// Decaying numbers of requests. lostVisits counts a client once until it is served again.
 	served, failed, lostVisits float64
@@ -145,6 +149,9 @@ func (r *record) addSuccess(k key, at time.Time) {
 		needsOwnSuccess := p.Kind == anyPage && (other.Count >= minFailures || other.Site != p.Site)
 		return other.Kind != checkedPage && !isOlderProblem && !needsOwnSuccess
 	})
+	if p.At.Sub(p.Since) >= minOutageTime { // its losses are no sign of occasional errors
+		r.lostVisits, r.recoveredAt = 0, at
+	}
 	if p.isConfirmed() {
 		r.isUnsaved = true
 		if p.Kind != anyPage {
@@ -153,11 +160,14 @@ func (r *record) addSuccess(k key, at time.Time) {
 	}
 }
 
-// addRefusal forgets the failures of a URL if a redirect or a 4xx shows that it has been removed.
-// Any client may be asked to log in, and a stranger says nothing about a personal page.
-func (r *record) addRefusal(url key, status int, hasCredentials bool) {
+// addRefusal forgets the failures of a URL if a redirect or a 4xx shows that it has been removed or
+// made private. Any client may be asked to log in, so a stranger says nothing about a personal page,
+// and a robot may be blocked, so only a visitor's 401 or 403 counts.
+func (r *record) addRefusal(url key, status int, hasCredentials, isVisitor bool) {
 	var isPermanent, isTemporary bool
 	switch status {
+	case http.StatusUnauthorized, http.StatusForbidden:
+		isTemporary = isVisitor
 	case http.StatusMovedPermanently, http.StatusPermanentRedirect, http.StatusNotFound, http.StatusGone:
 		isPermanent = true
 	case http.StatusFound, http.StatusSeeOther, http.StatusTemporaryRedirect:
@@ -181,7 +191,7 @@ func (r *record) advance(now time.Time, successes uint32) {
 	r.served = keep*r.served + float64(successes)
 	r.failed *= keep
 	r.lostVisits *= keep
-	r.limit.visits *= keep
+	r.limit.advance(keep, successes, now)
 	if successes > 0 {
 		r.servedAt = now
 	}
