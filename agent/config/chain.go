@@ -59,7 +59,7 @@ func (p *parser) readSharedChain(s *section) *candidacy.Chain {
 }
 
 func (p *parser) defaultChain(s *section) *candidacy.Chain {
-	c, errs := p.registry.Parse(candidacy.DefaultChain())
+	c, errs := p.registry.Parse([]string{candidacy.Auto})
 	for _, e := range errs {
 		p.Errorf(s.Line(), "%s has no chain, and the default chain is invalid: %v: set a chain",
 			s.Name(), e)

@@ -323,7 +323,7 @@ func (o *Origin) NoteConnectFailure() {
 			}
 		}
 		return flipped
-	}, checkResult{reason: reasonConnect + "failed for a request"})
+	}, checkResult{reason: reasonConnect + "not accepting connections"})
 }
 
 // recordCheck records the result of a check. An empty reason means success.

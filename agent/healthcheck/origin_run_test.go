@@ -91,7 +91,7 @@ func TestConnectFailureMarksOriginDown(t *testing.T) {
 			requests.Go(o.NoteConnectFailure)
 		}
 		requests.Wait()
-		down := "2.5s ready=false connect: failed for a request"
+		down := "2.5s ready=false connect: not accepting connections"
 		f.check(t, "0s ready=true", down)
 		time.Sleep(2 * time.Second)
 		synctest.Wait()

@@ -91,7 +91,7 @@ func TestNoAnswer(t *testing.T) {
 	for why, want := range map[string]bool{
 		"connect: connection refused":                       true,
 		"connect: no answer within 1s":                      true,
-		"connect: failed for a request":                     true,
+		"connect: not accepting connections":                true,
 		"GET /health: no answer within 1s":                  true,
 		"GET /health?a=b: 503":                              false,
 		"GET /health: closed before the answer was whole":   false,
