@@ -77,7 +77,7 @@ func (cs *clusterStatus) setAlert(f *farmStatus, c *trackedCause) {
 	}
 	isCrowd := c.Alert == "" && overload != nil && overload.Urgent
 	isUrgent := c.Alert == AlertOutage || c.Alert == AlertFarm || isCrowd
-	if isUrgent && f.diagnosis.code == diagnosisOverload {
+	if isUrgent && cs.followsOverload(f) {
 		c.Alert = finding.Overload.Name
 		c.AlertSince = slices.MaxFunc([]time.Time{p.onset.at, p.downAt}, time.Time.Compare)
 	}

@@ -78,20 +78,24 @@ func (b tab) screenshot(name string) {
 // advances the simulation by a second. The last argument is an optional hook that can intercept a
 // request: it returns true if it has written the response itself.
 func servePage(s *status.SimCluster, t *testing.T, broken func(http.ResponseWriter, *http.Request) bool) string {
+	server := httptest.NewServer(newPageHandler(s, broken))
+	t.Cleanup(server.Close)
+	return server.URL + page.DefaultPrefix
+}
+
+func newPageHandler(s *status.SimCluster, broken func(http.ResponseWriter, *http.Request) bool) http.Handler {
 	var mu sync.Mutex
-	h := page.NewHandler(page.Config{Source: s.Source, Now: s.Clock, Explain: func(_, target string, _ netip.Addr) page.Explanation {
-		return page.Explanation{Chosen: "www1", Answer: target}
+	h := page.NewHandler(page.Config{Source: s.Source, Now: s.Clock, Explain: func(host, target string, _ netip.Addr) page.Explanation {
+		return page.Explanation{Chosen: "www1", Answer: host + target}
 	}})
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if broken == nil || !broken(w, r) {
 			mu.Lock()
 			defer mu.Unlock()
 			s.Advance(1)
 			h.ServeHTTP(w, r)
 		}
-	}))
-	t.Cleanup(server.Close)
-	return server.URL + page.DefaultPrefix
+	})
 }
 
 const showsNoDataWarning = `getComputedStyle($("#old")).visibility === "visible" && getComputedStyle($("h1")).visibility === "hidden"`
@@ -102,13 +106,16 @@ func TestInABrowser(t *testing.T) {
 	defer runtime.UnlockOSThread()
 	ctx, stop := chromedp.NewExecAllocator(t.Context(), append(slices.Clone(chromedp.DefaultExecAllocatorOptions[:]),
 		chromedp.WSURLReadTimeout(time.Minute), chromedp.Flag("disable-component-update", true), chromedp.Flag("disable-quic", true),
-		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"))...)
+		chromedp.Flag("no-proxy-server", true), chromedp.IgnoreCertErrors,
+		chromedp.Flag("host-resolver-rules", "MAP *.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"))...)
 	defer stop()
 	ctx, end := chromedp.NewContext(ctx)
 	defer end()
 	tab{t, ctx}.run()
 	for name, test := range map[string]func(tab){
 		"legibility": checkLegibility, "keyboard": checkKeyboard, "without script": checkWithoutScript, "stale data warning": checkStaleDataWarning,
+		"history": checkHistory, "focus": checkFocus, "pause": checkPause, "reloads without script": checkReloadsWithoutScript,
+		"long names": checkLongNames, "layout": checkLayout, "panels": checkPanels, "links to other agents": checkPeerLinks,
 	} {
 		t.Run(name, func(t *testing.T) {
 			ctx, end := chromedp.NewContext(ctx)
@@ -136,6 +143,7 @@ func checkLegibility(b tab) {
 		"well": servePage(status.NewSimCluster(3).Advance(seconds), b.t, nil), "trouble": some, "details": some + "?member=api3&url=/cart", "table": some + "?as=table",
 		"flow": servePage(status.NewEventfulCluster(9, seconds), b.t, nil) + "?farm=web", "outage": servePage(status.NewTwoSiteCluster().StopDatabase().Advance(10), b.t, nil),
 		"many": servePage(status.NewEventfulCluster(494, seconds), b.t, nil), "hostile": servePage(hostile, b.t, nil),
+		"panels": servePage(newClusterWithPanels(), b.t, nil) + "?refresh=0", "names": servePage(newClusterWithLongNames(), b.t, nil) + "?route=/",
 	} {
 		if *screenshotDir == "" && name == "trouble" {
 			continue // the "details" case covers this
@@ -174,15 +182,15 @@ func checkKeyboard(b tab) {
 	b.press(`a.host[href="?member=www1"]`, kb.ArrowRight+kb.Enter)
 	b.waitUntil(`document.activeElement === $("#one h2") && $(".command code").textContent === "backhand drain www2 --wait" && location.search === "?member=www2"`)
 	b.run(chromedp.KeyEvent(kb.Escape))
-	b.waitUntil(`!$("#one") && document.activeElement.search === "?member=www2" && document.activeElement.tabIndex === 0`)
+	b.waitUntil(`!$("#one") && document.activeElement.search === "?member=www2"`)
 	b.press(`[name=url]`, "/cart"+kb.Enter)
 	b.waitUntil(`$("#because").textContent.includes("/cart")`)
 	b.press(`[type=search]`, "api")
-	b.waitUntil(`$("#found").textContent === "4 found" && document.activeElement.value === "api" && $('nav a[href="?as=table&find=api"]')`)
+	b.waitUntil(`$("#found").textContent === "4 found" && document.activeElement.value === "api" && $('nav a[href^="?as=table&find=api"]')`)
 	b.press(`nav a[href*=table]`, kb.Enter)
-	b.press(`th a[href$="sort=name"]`, kb.Enter)
+	b.press(`th a[href*="sort=name"]`, kb.Enter)
 	b.waitUntil(`[...$("tbody").rows].map((r) => r.dataset.name).join() === "api1,api2,api3,api4" && document.activeElement.textContent === "Member"`)
-	b.waitUntil(`window.loadedOnce && $("#because").textContent.includes("/cart") && $("#say").textContent.includes("to api is failing")`)
+	b.waitUntil(`window.loadedOnce && $("#because").textContent.includes("/cart") && $("#say").textContent.includes("to api failed")`)
 }
 
 func checkWithoutScript(b tab) {
@@ -209,7 +217,7 @@ func checkStaleDataWarning(b tab) {
 	b.run(chromedp.EmulateViewport(1280, 800), chromedp.Navigate(url))
 	b.waitUntil(`$("#old").getAnimations()[0].effect.getTiming().delay === 3000`)
 	loggedOut.Store(true)
-	b.waitUntil(showsNoDataWarning + ` && document.title.startsWith("No data") && $('#old a[href="http://10.58.4.2:80/backhand/"]')`)
+	b.waitUntil(showsNoDataWarning + ` && document.title.startsWith("No data") && $("#old").textContent.includes("www1 at 10.58.4.2:80")`)
 	b.screenshot("no-news")
 	loggedOut.Store(false)
 	b.waitUntil(`getComputedStyle($("#old")).visibility === "hidden" && $("h1").innerText.startsWith("Healthy") && document.title.startsWith("Healthy")`)

@@ -128,21 +128,56 @@ type clientSample struct {
 	routes map[*routeMetrics]clientTotals
 }
 
-// recordAndGetBaseline stores a sample and returns the newest one that is at least rateWindow old,
-// or else the oldest.
-func (m *clientSamples) recordAndGetBaseline(sample clientSample) clientSample {
+// record stores a sample. It keeps the newest one that is at least changeWindow old, and the later ones.
+func (m *clientSamples) record(sample clientSample) {
 	if n := len(m.list); n == 0 || sample.at.Sub(m.list[n-1].at) >= time.Second/2 {
 		m.list = append(m.list, sample)
 	}
-	for len(m.list) > 1 && sample.at.Sub(m.list[1].at) >= rateWindow {
+	for len(m.list) > 1 && sample.at.Sub(m.list[1].at) >= changeWindow {
 		m.list = slices.Delete(m.list, 0, 1)
 	}
-	return m.list[0]
+}
+
+// findWindowStart returns the index of the newest sample that is at least rateWindow old, or else 0.
+func (m *clientSamples) findWindowStart(now time.Time) (i int) {
+	for i+1 < len(m.list) && now.Sub(m.list[i+1].at) >= rateWindow {
+		i++
+	}
+	return i
+}
+
+// slowBucket is the first bucket of the waits that visitors notice.
+var slowBucket = node.WaitBucket(time.Second)
+
+// findBaseline returns the sample from which the traffic of the routes counts: the start of
+// the window, unless the share of failed or slow requests has changed since.
+func (m *clientSamples) findBaseline(routes []*routeMetrics, current clientSample) clientSample {
+	var failed, slow []tally
+	for i, from := range m.list {
+		to := current
+		if i+1 < len(m.list) && current.at.Sub(m.list[i+1].at) >= time.Second/2 {
+			to = m.list[i+1]
+		}
+		var all, bad, late uint64
+		for _, r := range routes {
+			a, b := from.routes[r], to.routes[r]
+			all, bad = all+b.requests-a.requests, bad+b.errors+b.abandoned-a.errors-a.abandoned
+			for i := slowBucket; i < node.WaitBuckets; i++ {
+				late += b.waitBuckets[i] - a.waitBuckets[i]
+			}
+		}
+		failed, slow = append(failed, tally{float64(all), float64(bad)}), append(slow, tally{float64(all), float64(late)})
+		if to.at.Equal(current.at) {
+			break
+		}
+	}
+	return m.list[max(m.findWindowStart(current.at), findChange(failed), findChange(slow))]
 }
 
 // Traffic summarizes this agent's client requests per farm, for its beat. It covers the last ten
-// seconds, or the time since the previous call if that is longer. Idle farms are omitted. The
-// result is sorted by errors, abandoned requests and all requests, highest first.
+// seconds, or the time since the previous call if that is longer, but nothing before a change; see
+// findChange. Idle farms are omitted. The result is sorted by errors, abandoned requests and all
+// requests, highest first.
 func (m *Metrics) Traffic(now time.Time) []node.Traffic { return m.RouteTraffic("", now) }
 
 // RouteTraffic is like Traffic, but counts only the requests of the named route unless that is "".
@@ -154,20 +189,22 @@ func (m *Metrics) RouteTraffic(route string, now time.Time) []node.Traffic {
 	for _, r := range routes {
 		sample.routes[r] = r.clients.totals()
 	}
-	baseline := m.clientSamples.recordAndGetBaseline(sample)
-	var all []node.Traffic
-	farmIndex := map[string]int{}
+	m.clientSamples.record(sample)
+	oldest, byFarm := m.clientSamples.list[m.clientSamples.findWindowStart(now)], map[string][]*routeMetrics{}
 	for key, r := range routes {
-		current, previous := sample.routes[r], baseline.routes[r]
-		if current.requests == previous.requests || (route != "" && (key.route != route || key.farm == "")) {
-			continue
+		if sample.routes[r].requests != oldest.routes[r].requests && (route == "" || (key.route == route && key.farm != "")) {
+			byFarm[key.farm] = append(byFarm[key.farm], r)
 		}
-		if _, ok := farmIndex[key.farm]; !ok {
-			farmIndex[key.farm] = len(all)
-			all = append(all, node.Traffic{Farm: key.farm, Over: max(now.Sub(baseline.at), time.Millisecond)})
+	}
+	var all []node.Traffic
+	for farm, routes := range byFarm {
+		baseline := m.clientSamples.findBaseline(routes, sample)
+		t := node.Traffic{Farm: farm, Over: max(now.Sub(baseline.at), time.Millisecond)}
+		for _, r := range routes {
+			current, previous := sample.routes[r], baseline.routes[r]
+			addTraffic(&t, &current, &previous, r.clients.lastError.Load())
 		}
-		t := &all[farmIndex[key.farm]]
-		addTraffic(t, &current, &previous, r.clients.lastError.Load())
+		all = append(all, t)
 	}
 	slices.SortFunc(all, func(a, b node.Traffic) int {
 		return cmp.Or(cmp.Compare(b.Errors, a.Errors), cmp.Compare(b.Abandoned, a.Abandoned),

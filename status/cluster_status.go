@@ -92,6 +92,9 @@ func newClusterStatus(s *node.Snapshot, info *Info, history *History, now time.T
 	cs.farms = slices.SortedFunc(maps.Values(farms), func(a, b *farmStatus) int { return cmp.Compare(a.name, b.name) })
 	for _, f := range cs.farms {
 		f.history = history.farms[f.name]
+		if f.hasHarmlessPageProblem(now) {
+			f.pages = nil
+		}
 		cs.requestRate += f.traffic.Requests
 		cs.errorRate += f.traffic.Errors
 		cs.abandonedRate += f.traffic.Abandoned

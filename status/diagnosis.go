@@ -19,6 +19,7 @@ const (
 	diagnosisShared      = "shared"
 	diagnosisOverload    = "overload"
 	diagnosisLimit       = "limit"
+	diagnosisRefusal     = "refusal"
 	diagnosisMaintenance = "maintenance"
 	diagnosisUnclear     = "unclear"
 )
@@ -29,6 +30,9 @@ const (
 	// Requests have risen above riseFactor times their usual rate, and are level up to levelFactor.
 	// rateNoise, per second, is added to both.
 	riseFactor, levelFactor, rateNoise = 1.4, 1.2, 0.5
+	// A problem is not called unclear within minUnclearAge of its start or of another diagnosis,
+	// because its evidence is still arriving or fading.
+	minUnclearAge = 2 * rateWindow
 )
 
 const unclearCause = "The cause is unclear"
@@ -110,7 +114,7 @@ func (p *farmHistory) recordOnset(cs *clusterStatus, f *farmStatus) {
 // findOverload returns the finding that a farm's queue is moving, or nil.
 func (cs *clusterStatus) findOverload(f *farmStatus) *finding.Finding {
 	i := slices.IndexFunc(cs.info.Findings, func(o finding.Finding) bool { return o.Kind == finding.Overload.Name && o.Subject == f.name })
-	if i < 0 {
+	if i < 0 || f.isIdle(cs.now) { // the finding covers the last ten seconds
 		return nil
 	}
 	return &cs.info.Findings[i]
@@ -134,7 +138,7 @@ func (f *farmStatus) sortMembers() (e memberEvidence) {
 		switch {
 		case m.condition == Lost, m.health.FailsAlone:
 			e.failing, e.alone = append(e.failing, m), append(e.alone, m)
-		case m.health.Pages == node.HealthFailing:
+		case m.health.Pages == node.HealthFailing, m.failsNow():
 			e.failing = append(e.failing, m)
 		case m.health.Pages == node.HealthWorking:
 			e.serving++
@@ -146,13 +150,22 @@ func (f *farmStatus) sortMembers() (e memberEvidence) {
 	return e
 }
 
-// diagnose returns the likely cause of a farm's problem. An overload stays the cause for a moment,
-// because its last errors outlast its queue. So does a fault of all hosts, because they recover at
-// different times.
+// followsOverload reports whether the farm's problem is an overload, or has no cause of its own just
+// after one. Its pages fail in waves, which are one problem to the operator.
+func (cs *clusterStatus) followsOverload(f *farmStatus) bool {
+	hasNoCause := f.diagnosis.code == "" || f.diagnosis.code == diagnosisUnclear
+	return f.diagnosis.code == diagnosisOverload || (hasNoCause && f.history != nil && cs.now.Sub(f.history.overloadedAt) <= errorGap)
+}
+
+// diagnose returns the likely cause of a farm's problem. No host is blamed just after a fault of all,
+// because they recover at different times.
 func (cs *clusterStatus) diagnose(f *farmStatus) diagnosis {
 	p := cmp.Or(f.history, new(farmHistory))
-	if cs.now.Sub(p.overloadedAt) <= errorGap {
-		return p.overload
+	if f.hasOutage() && f.pages.Reason == "400" {
+		return diagnosis{
+			diagnosisRefusal, "The application answers their requests with 400",
+			"read its log, and check that it accepts the site's name and trusts X-Forwarded-For from the agent",
+		}
 	}
 	if f.hasOutage() && f.pages.Reason == "429" {
 		return diagnosis{
@@ -179,14 +192,14 @@ func (cs *clusterStatus) diagnoseNow(f *farmStatus) diagnosis {
 	e, overload := f.sortMembers(), cs.findOverload(f)
 	hang, _ := cs.describeHang(f)
 	isOutage := f.hasOutage() || f.availableMembers == 0
-	noneServes := e.serving == 0 && (isOutage || hang != "")
-	failsOnSomeHosts := len(e.alone) > 0 && !noneServes && overload == nil
+	noneServes := e.serving == 0 && (isOutage || hang != "" || f.failsEverything())
+	failsOnSomeHosts := len(e.alone) > 0 && !noneServes && overload == nil && (e.serving > 0 || len(e.failing) == len(e.alone))
 	failsOnAllHosts := noneServes && len(e.failing)-e.cutOff >= min(2, len(e.all)-e.cutOff)
 	// The mean takes many seconds to show a rise, and requests finish no faster than the hosts work.
 	rate := max(p.rate, f.arrivalRate())
 	hasRisen := p.onset.hasUsual && p.rate > riseFactor*p.onset.usualRate+rateNoise
 	// A scanner multiplies the requests of a quiet site, but that causes no errors.
-	mayBeLoad := hasRisen && (hang != "" || rate >= minSignificantRate)
+	mayBeLoad := hasRisen && !f.isIdle(cs.now) && (hang != "" || rate >= minSignificantRate)
 	hitsPages := f.pages != nil || isOutage || hang != ""
 	isLevel := p.onset.hasUsual && rate <= levelFactor*p.onset.usualRate+rateNoise
 
@@ -230,7 +243,7 @@ func (cs *clusterStatus) diagnoseNow(f *farmStatus) diagnosis {
 		return diagnosis{code: diagnosisUnclear, explanation: unclearCause + text}
 	case failsOnAllHosts:
 		return diagnoseShared(f.problemLabel(), e.all, "failing")
-	case !p.errors.isOpen(cs.now) && !isOutage:
+	case !hitsPages, cs.now.Sub(p.onset.at) < minUnclearAge, cs.now.Sub(p.diagnosedAt) < minUnclearAge:
 		return diagnosis{}
 	}
 	return diagnosis{code: diagnosisUnclear, explanation: unclearCause + "; backhand errors lists the failed requests"}
@@ -345,7 +358,7 @@ func (m *memberStatus) describeRemedy() string {
 	case m.state() == Stale && m.member.Node != nil:
 		return "start the host and its agent; if it is gone for good, run backhand forget " + human.NodeArgument(m.member.Name, m.member.Node.Addr.String())
 	case m.isCutOff():
-		return "run backhand doctor, and check the network and the firewalls between the hosts"
+		return "check that its agent runs; if it does, run backhand doctor, and check the firewalls"
 	}
 	return "check the web server and the application's log on " + name
 }
@@ -388,6 +401,7 @@ func (cs *clusterStatus) explainCauses(f *farmStatus, causes []trackedCause) {
 var firstSteps = map[causeKind]string{
 	causeFailedRequests: "run backhand errors to list the failed requests",
 	causeHangingFarm:    "run backhand top to see which pages wait",
+	causeStalledFarm:    "run backhand top if this lasts",
 	causeNearCapacity:   "run backhand top to see whose requests these are, or add a server",
 	causeSlowFarm:       "run backhand top to see which pages are slow",
 }
@@ -396,7 +410,7 @@ var firstSteps = map[causeKind]string{
 func (cs *clusterStatus) removeSymptoms(all []finding.Finding) []finding.Finding {
 	return slices.DeleteFunc(all, func(o finding.Finding) bool {
 		return finding.ByName(o.Kind).IsSymptom && slices.ContainsFunc(cs.farms, func(f *farmStatus) bool {
-			return f.name == o.Subject && f.diagnosis.code == diagnosisShared
+			return f.name == o.Subject && (f.diagnosis.code == diagnosisShared || (o.Kind == finding.Overload.Name && f.isIdle(cs.now)))
 		})
 	})
 }

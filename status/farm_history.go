@@ -3,6 +3,7 @@ package status
 import (
 	"cmp"
 	"math"
+	"slices"
 	"time"
 )
 
@@ -11,6 +12,8 @@ const (
 	rateMemory = 20 * time.Second
 	// errorGap without a failure separates two periods of errors.
 	errorGap = 30 * time.Second
+	// minBusyWait is the median wait from which requests can delay a health check.
+	minBusyWait = 2 * time.Second
 	// So many steps of history before a problem show what is usual.
 	minUsualSteps, maxUsualSteps = 3, 18
 )
@@ -22,11 +25,16 @@ type farmHistory struct {
 	sharedFailure period    // members are failing, and no other member does better
 	outageSince   time.Time // zero without one; unlike PageProblem.Since, it does not vary
 	onset         onset
+	diagnosedAt   time.Time // the last sample with a known cause
 
 	busy         period    // the farm is near its capacity
-	overload     diagnosis // the last of that kind
 	downAt       time.Time // the last sample with an outage for another reason
-	overloadedAt time.Time
+	overloadedAt time.Time // the last one with that diagnosis
+	idleSince    time.Time // zero unless all members have room
+
+	servedAt time.Time     // the last sample whose traffic has only successes
+	lastWait time.Duration // the median of that traffic
+	failedAt time.Time     // the last sample with a failure
 
 	shared   diagnosis // the last one that all hosts have in common, other than an overload
 	sharedAt time.Time
@@ -67,12 +75,15 @@ func (h *History) recordFarms(cs *clusterStatus, elapsed time.Duration) {
 		p.recordResults(f, cs.now, elapsed)
 		p.recordOnset(cs, f)
 		d := cs.diagnoseNow(f)
+		if d.code != "" && d.code != diagnosisUnclear {
+			p.diagnosedAt = cs.now
+		}
 		if d.code == diagnosisShared || d.code == diagnosisMaintenance {
 			p.shared, p.sharedAt = d, cs.now
 		}
 		switch {
 		case d.code == diagnosisOverload:
-			p.overload, p.overloadedAt = d, cs.now
+			p.overloadedAt = cs.now
 		case cs.findOverload(f) == nil && (f.hasOutage() || f.availableMembers == 0):
 			p.downAt = cs.now
 		}
@@ -93,6 +104,44 @@ func (p *farmHistory) recordResults(f *farmStatus, now time.Time, elapsed time.D
 	if f.utilization != nil && *f.utilization > warningUtilization {
 		p.busy.extend(now)
 	}
+	if f.failureRate() > 0 {
+		p.failedAt = now
+	} else if f.traffic.Requests > 0 {
+		p.servedAt, p.lastWait = now, f.traffic.Wait(0.5)
+	}
+	p.idleSince = cmp.Or(p.idleSince, now)
+	if slices.ContainsFunc(f.members, (*memberStatus).mayBeFull) {
+		p.idleSince = time.Time{}
+	}
+}
+
+// mayBeFull reports whether the member's last sample allows that requests wait for it.
+func (m *memberStatus) mayBeFull() bool {
+	if !m.member.Answers() { // the fronts hold its queue
+		return m.canServe()
+	}
+	active, _, _ := m.member.Counts()
+	return !m.hasOutdatedLoad() && (m.member.Service.Queued > 0 || float64(active) >= m.capacity())
+}
+
+// isIdle reports whether all members have had room for a moment, which rules out an overload.
+func (f *farmStatus) isIdle(now time.Time) bool {
+	return f.history != nil && !f.history.idleSince.IsZero() && now.Sub(f.history.idleSince) >= sampleInterval
+}
+
+// isBusy reports whether the farm's requests are slow work that succeeds, and fill all its members.
+// The agents' own requests then time out behind them.
+func (f *farmStatus) isBusy(now time.Time) bool {
+	p := f.history
+	if p == nil || p.lastWait < minBusyWait || now.Sub(p.servedAt) > p.lastWait || f.failureRate() > 0 ||
+		now.Sub(p.failedAt) <= errorGap {
+		return false
+	}
+	hasOtherFault := func(m *memberStatus) bool {
+		return m.state() != Up && m.state() != Draining && (m.state() != Down || !m.member.Health(now).NoAnswer)
+	}
+	isWorking := func(m *memberStatus) bool { return m.member.Service != nil && m.member.Service.InFlight > 0 }
+	return !slices.ContainsFunc(f.members, hasOtherFault) && slices.ContainsFunc(f.members, isWorking)
 }
 
 // usualRate returns the farm's mean rate of requests before the given time, if that is known.

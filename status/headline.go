@@ -44,16 +44,16 @@ func (cs *clusterStatus) setHeadlines(causes []trackedCause) {
 // speaksOfVisitors reports whether the Text of c says what visitors get.
 func (c trackedCause) speaksOfVisitors() bool {
 	switch c.kind {
-	case causeFailedRequests, causeHangingFarm, causeClosedFarm, causeFailingAddress, causeMaintenance:
+	case causeFailedRequests, causeHangingFarm, causeStalledFarm, causeClosedFarm, causeFailingAddress, causeMaintenance:
 		return true
 	}
 	return c.isAboutRequests
 }
 
 // sparesVisitors reports whether c is known to cost no request now. The clients of a lost front are
-// seen nowhere, unless another front has its address.
+// seen nowhere, unless another front has its address. A member can be a front too.
 func (cs *clusterStatus) sparesVisitors(c trackedCause) bool {
-	if c.kind == causeFrontsUnavailable && c.Until.IsZero() {
+	if (c.kind == causeFrontsUnavailable || c.hadClients) && c.Until.IsZero() {
 		isLost := func(a SharedAddress) bool {
 			return len(a.Holders) != 1 || slices.Contains(c.Members, human.Printable(a.Holders[0]))
 		}
@@ -130,7 +130,10 @@ func (cs *clusterStatus) findOutages(causes []trackedCause) (all []*outage) {
 func (cs *clusterStatus) isDown(f *farmStatus) bool {
 	isServedElsewhere := f.traffic.Requests > 0 && f.errorRatio() <= mostErrorRatio // by members that only another front knows
 	lacksMembers := f.availableMembers == 0 && !cs.failsChecks(f) && (len(f.members) > 0 || !isServedElsewhere)
-	return f.diagnosis.code != diagnosisOverload && (f.hasOutage() || lacksMembers)
+	if f.diagnosis.code == diagnosisHost && f.availableMembers > 0 { // a failing host may not know yet that others serve
+		return false
+	}
+	return !cs.followsOverload(f) && (f.hasOutage() || f.failsEverything() || lacksMembers)
 }
 
 // describeOutage gives the causes of an outage one headline, and those of several farms one
@@ -161,7 +164,7 @@ func (cs *clusterStatus) describeOutage(o *outage) {
 	switch {
 	case o.diagnosis == diagnosisMaintenance:
 		headline = "Visitors of " + subject + " get a maintenance page"
-	case o.diagnosis == diagnosisLimit:
+	case o.diagnosis == diagnosisLimit, o.diagnosis == diagnosisRefusal:
 		headline = "Most visitors of " + subject + " are turned away"
 	case !slices.ContainsFunc(o.causes, func(c *trackedCause) bool { return c.kind != causeHangingFarm }):
 		headline = "Requests to " + subject + " are hanging"

@@ -52,7 +52,7 @@ func TestEndOfASharedOutageBlamesNoMember(t *testing.T) {
 
 func TestSiteHasOneName(t *testing.T) {
 	s := NewTwoSiteCluster()
-	s.Info.PageProblems = []PageProblem{{Farm: "web", Sites: []string{"example.com"}, Page: "GET /cart", Reason: "500"}}
+	s.Info.PageProblems = []PageProblem{{Farm: "web", Sites: []string{"example.com"}, Page: "GET /cart", Reason: "500", Since: s.Now}}
 	if got := s.Advance(2).View().Verdict.Text; got != "Pages of www.example.com are failing" {
 		t.Errorf("got %q", got)
 	}

@@ -80,6 +80,7 @@ type memberHistory struct {
 	chosen, failed              counterReading
 	requests, errors, busySlots slidingWindow
 	localFailures               slidingWindow // includes transit failures that its agent cannot see
+	results                     []tally       // of the samples in changeWindow
 	latency                     latencyWindow
 	flow                        memberFlow
 	timeline                    []byte
@@ -88,6 +89,7 @@ type memberHistory struct {
 	condition      Condition
 	conditionSince time.Time
 	lostAt         time.Time // the last sample that began with the condition Lost
+	wasDead        bool      // at the last sample, it was dead or repaired; see memberStatus
 	incident       *incident // the most recent incident, if any
 }
 
@@ -102,16 +104,40 @@ func (w *slidingWindow) add(v float64) {
 	w.count++
 }
 
-func (w *slidingWindow) last() float64 {
-	return float64(w.samples[(w.count+len(w.samples)-1)%len(w.samples)])
+func (w *slidingWindow) last() float64 { return w.at(0) }
+
+// at returns the sample that has had age later ones.
+func (w *slidingWindow) at(age int) float64 {
+	return float64(w.samples[(w.count+len(w.samples)-1-age)%len(w.samples)])
 }
 
-func (w *slidingWindow) mean() float64 {
+func (w *slidingWindow) mean() float64 { return w.meanOfLast(len(w.samples)) }
+
+func (w *slidingWindow) meanOfLast(n int) float64 {
 	sum := 0.0
-	for _, v := range w.samples {
-		sum += float64(v)
+	for age := range n {
+		sum += w.at(age)
 	}
-	return FiniteOrZero(sum / float64(min(w.count, len(w.samples))))
+	return FiniteOrZero(sum / float64(min(w.count, n)))
+}
+
+// currentLoad returns the member's load. Its errors count from their last change, as a share of the
+// requests of the whole window.
+func (p *memberHistory) currentLoad() memberLoad {
+	w := memberLoad{requestRate: p.requests.mean(), errorRate: max(p.errors.mean(), p.localFailures.mean()), busySlots: p.busySlots.mean()}
+	if w.errorRate == 0 {
+		return w
+	}
+	if latest := p.results[findChange(p.results):]; len(latest) < min(len(p.results), len(p.errors.samples)) {
+		sum := sumTallies(latest)
+		w.errorRate = FiniteOrZero(sum.bad / sum.all * max(w.requestRate, w.errorRate))
+	}
+	return w
+}
+
+// forgetErrors is for the end of an outage, or the member would count as failing on its return.
+func (p *memberHistory) forgetErrors() {
+	p.errors, p.localFailures, p.results = slidingWindow{}, slidingWindow{}, p.results[:0]
 }
 
 // counterReading is a counter's value at the previous sample.
@@ -232,6 +258,8 @@ func (h *History) recordMemberLoad(m *memberStatus, seconds float64, ahead int) 
 	if m.state() == Up && h.lastSampleAt.Sub(p.lostAt) < outageEcho {
 		failureRate, w.errorRate = 0, 0
 	}
+	bad := max(failureRate, w.errorRate)
+	p.results = appendBounded(p.results, tally{max(w.requestRate, bad), bad}, int(changeWindow/sampleInterval))
 	p.localFailures.add(failureRate)
 	p.requests.add(w.requestRate)
 	p.flow.record(m.member, flowCount{float32(w.requestRate * seconds), float32(sentRate * seconds)}, ahead)
@@ -249,9 +277,9 @@ func (h *History) recordConditions(cs *clusterStatus) {
 		if p.errors.last()+p.localFailures.last() > 0 {
 			p.failures = slices.Insert(p.failures[:min(len(p.failures), maxRecentFailures-1)], 0, Failure{At: cs.now, Text: m.describeFailure()})
 		}
-		if m.condition == Lost {
-			// Forget the errors from the outage, or the member would count as failing on return.
-			p.errors, p.localFailures = slidingWindow{}, slidingWindow{}
+		p.wasDead = m.isDead || m.isRepaired
+		if m.condition == Lost || m.isRepaired {
+			p.forgetErrors()
 		}
 		if m.condition.IgnoringFull() != p.condition {
 			p.leaveIncident(cs.now)

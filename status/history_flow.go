@@ -15,13 +15,13 @@ type flowCount struct {
 
 // memberFlow holds the requests that a member has got in the last 15 minutes.
 type memberFlow struct {
-	row      RowKey
+	row      rowKey
 	fromHere slidingWindow // per sample
 	steps    []flowCount   // oldest first; the last is the current step
 }
 
-// RowKey identifies a member by the fields of its [Row].
-type RowKey struct{ farm, Name, ID string }
+// rowKey identifies a member by the fields of its [Row].
+type rowKey struct{ farm, name, id string }
 
 // record adds a sample that is ahead steps after the previous one.
 func (f *memberFlow) record(m *node.Member, n flowCount, ahead int) {
@@ -29,7 +29,7 @@ func (f *memberFlow) record(m *node.Member, n flowCount, ahead int) {
 		ahead = 1
 	}
 	if ahead > 0 {
-		f.row = RowKey{human.Printable(m.Farm), human.Printable(m.Name), memberID(m)}
+		f.row = rowKey{human.Printable(m.Farm), human.Printable(m.Name), memberID(m)}
 	}
 	for range min(ahead, MaxHistorySteps) {
 		f.steps = appendBounded(f.steps, flowCount{}, MaxHistorySteps)
@@ -43,7 +43,7 @@ func (f *memberFlow) record(m *node.Member, n flowCount, ahead int) {
 // this agent, and the time that they cover. That is rateWindow or, on a quiet site, the time of the
 // last minShareRequests, up to limit. h may be nil.
 func (h *History) CountRequests(rows []*Row, onlyFromHere bool, limit time.Duration) (counts map[*Row]float64, over time.Duration) {
-	flows := map[RowKey]*memberFlow{}
+	flows := map[rowKey]*memberFlow{}
 	if h != nil {
 		h.mu.Lock()
 		defer h.mu.Unlock()
@@ -55,7 +55,7 @@ func (h *History) CountRequests(rows []*Row, onlyFromHere bool, limit time.Durat
 	byRow, steps := map[*Row][]flowCount{}, 0
 	for _, r := range rows {
 		counts[r] = r.Rate * rateWindow.Seconds()
-		if f := flows[RowKey{r.Farm, r.Name, r.ID}]; f != nil {
+		if f := flows[rowKey{r.Farm, r.Name, r.ID}]; f != nil {
 			byRow[r], steps = f.steps, max(steps, len(f.steps))
 			if onlyFromHere {
 				counts[r] = f.fromHere.mean() * rateWindow.Seconds()

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math"
 	"slices"
+	"time"
 
 	dto "github.com/prometheus/client_model/go"
 
@@ -24,7 +25,15 @@ type routeHistory struct {
 	pinned               counterRate   // see Route.Pinned
 	dropped              []counterRate // candidates dropped, per chain step
 	memberRates          map[string]*counterRate
-	initialCounts        map[string]uint64 // requests by member before this chain
+	errors               counterRate
+	latest               []sentRequests // oldest first; the last minShareRequests, or a few more
+}
+
+// sentRequests counts a route's requests to one member in one sample.
+type sentRequests struct {
+	at     time.Time
+	member string
+	n      float64
 }
 
 // counterRate tracks a counter's rate over a sliding window.
@@ -41,12 +50,14 @@ func (h *History) recordRoutes(routes []Route, seconds float64) {
 		p := h.routes[r.Name]
 		if p == nil || !slices.Equal(p.chain, r.Chain) || len(p.dropped) != len(r.Dropped) {
 			current[r.Name] = newRouteHistory(r, h.requestMetrics.requestsByMember(r.Name))
+			current[r.Name].errors.counterReading = counterReading(h.requestMetrics.errorsOf(r.Name))
 			continue
 		}
 		current[r.Name] = p
 		wasIdle := p.requests.mean() == 0
 		p.requests.record(r.Requests, seconds)
 		p.emptyChain.record(r.Empty, seconds)
+		p.errors.record(h.requestMetrics.errorsOf(r.Name), seconds)
 		p.runs.record(r.Runs, seconds)
 		p.offered.record(r.Offered, seconds)
 		p.pinned.record(r.Pinned, seconds)
@@ -61,9 +72,33 @@ func (h *History) recordRoutes(routes []Route, seconds float64) {
 				p.memberRates[name] = newZeroFilledRate(0)
 			}
 			p.memberRates[name].record(n, seconds)
+			if rate := p.memberRates[name].last(); rate > 0 {
+				p.latest = append(p.latest, sentRequests{h.lastSampleAt, name, rate * seconds})
+			}
 		}
+		p.trimLatest()
 	}
 	h.routes = current
+}
+
+// trimLatest removes the samples that are not needed for minShareRequests.
+func (p *routeHistory) trimLatest() {
+	sum := 0.0
+	for i, s := range slices.Backward(p.latest) {
+		if sum >= minShareRequests && s.at.Before(p.latest[i+1].at) {
+			p.latest = slices.Delete(p.latest, 0, i+1)
+			return
+		}
+		sum += s.n
+	}
+}
+
+// errorsOf returns the total number of the route's errors, as in node.Traffic.
+func (s *requestMetrics) errorsOf(route string) (n uint64) {
+	for _, r := range s.routesNamed(route) {
+		n += r.clients.errors.Load()
+	}
+	return n
 }
 
 // newZeroFilledRate returns a rate with a full window of zeros, to be comparable with older ones.
@@ -74,7 +109,7 @@ func newZeroFilledRate(total uint64) *counterRate {
 }
 
 func newRouteHistory(r Route, byMember map[string]uint64) *routeHistory {
-	p := &routeHistory{chain: r.Chain, memberRates: map[string]*counterRate{}, initialCounts: byMember}
+	p := &routeHistory{chain: r.Chain, memberRates: map[string]*counterRate{}}
 	p.runs.counterReading, p.offered.counterReading = counterReading(r.Runs), counterReading(r.Offered)
 	p.requests.counterReading, p.emptyChain.counterReading = counterReading(r.Requests), counterReading(r.Empty)
 	p.pinned.counterReading = counterReading(r.Pinned)
@@ -112,8 +147,8 @@ func (p *routeHistory) fillRouteView(r *RouteView) {
 	if p == nil || p.requests.mean() == 0 || len(p.dropped) != len(r.Chain) {
 		return
 	}
-	r.Rate = p.requests.mean()
-	r.Pinned = min(p.pinned.mean()/r.Rate, 1)
+	r.Rate, r.Errors = p.requests.mean(), p.errors.mean()
+	r.Pinned = max(min(p.pinned.mean(), r.Rate-p.runs.mean()), 0) / r.Rate // a held request is pinned again and again
 	runs, left := r.Rate, float64(r.Candidates)
 	if p.runs.mean() > 0 {
 		runs, left = p.runs.mean(), p.offered.mean()/p.runs.mean()
@@ -139,27 +174,31 @@ func (p *routeHistory) fillRouteView(r *RouteView) {
 	}
 }
 
-// RouteShares returns each member's share of a route's requests, and their number. These are the
-// recent requests or, on a quiet route, all since its chain last changed. h may be nil.
-func (h *History) RouteShares(route string) (shares map[string]float64, requests uint64, isRecent bool) {
+// RouteShares returns each member's share of a route's requests, their number, and the time that they
+// cover. That is rateWindow or, on a quiet route, the time of the last minShareRequests, up to limit.
+// h may be nil.
+func (h *History) RouteShares(route string, limit time.Duration) (shares map[string]float64, requests int, over time.Duration) {
 	if h == nil {
-		return nil, 0, false
+		return nil, 0, rateWindow
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	p := cmp.Or(h.routes[route], new(routeHistory))
-	shares, isRecent = map[string]float64{}, p.requests.mean()*rateWindow.Seconds() >= minShareRequests
-	sum := 0.0
+	p, sum := cmp.Or(h.routes[route], new(routeHistory)), 0.0
+	shares, over = map[string]float64{}, rateWindow
 	for name, f := range p.memberRates {
-		n := max(0, float64(f.counterReading)-float64(p.initialCounts[name]))
-		if isRecent {
-			n = f.mean() * rateWindow.Seconds()
+		shares[human.Printable(name)] += f.mean() * rateWindow.Seconds()
+		sum += f.mean() * rateWindow.Seconds()
+	}
+	if sum < minShareRequests {
+		for _, s := range p.latest {
+			if age := h.lastSampleAt.Sub(s.at); age >= rateWindow-sampleInterval/2 && age < limit {
+				shares[human.Printable(s.member)] += s.n
+				sum, over = sum+s.n, max(over, age+sampleInterval)
+			}
 		}
-		shares[human.Printable(name)] += n
-		sum += n
 	}
 	for name := range shares {
 		shares[name] = FiniteOrZero(shares[name] / sum)
 	}
-	return shares, uint64(math.Round(sum)), isRecent
+	return shares, int(math.Round(sum)), over
 }

@@ -14,8 +14,8 @@ const (
 	// Other work becomes an event after otherWorkEventDelay, because a host is briefly busy whenever
 	// it starts or runs a small job.
 	otherWorkEventDelay = 10 * time.Second
-	// Other work that returns within this time continues its event, so that a frequent cron job does
-	// not flood the events.
+	// A job that returns within this time continues its event, so that a frequent cron job does not
+	// flood the events.
 	otherWorkPause = MaxHistorySteps * StepDuration
 
 	otherWorkText = "busy with other work"
@@ -35,9 +35,14 @@ type hostHistory struct {
 
 	hasOtherWork bool
 	otherWorkAt  time.Time // when other work last began or ended
-	event        *Event    // of the latest other work, or nil
-	isEventOpen  bool
+	job          job
+	jobAt        time.Time      // when it began
+	events       map[job]*Event // of the last otherWorkPause
+	openEvent    *Event         // may be nil
 }
+
+// job identifies the cause of other work; see [node.OtherWork].
+type job struct{ kind, unit string }
 
 // LoadPoint holds a host's highest load average and CPU use in one step.
 type LoadPoint struct{ Load, CPU float32 }
@@ -50,7 +55,7 @@ func (h *History) recordHosts(cs *clusterStatus, ahead int) {
 		n := s.member.Node
 		p := h.hosts[n.ID]
 		if p == nil {
-			p = new(hostHistory)
+			p = &hostHistory{events: map[job]*Event{}}
 			h.hosts[n.ID] = p
 			if cs.hasJoined(s) {
 				joined = append(joined, s)
@@ -62,8 +67,8 @@ func (h *History) recordHosts(cs *clusterStatus, ahead int) {
 	}
 	maps.DeleteFunc(h.hosts, func(_ node.ID, p *hostHistory) bool {
 		isGone := !p.lastSampleAt.Equal(cs.now)
-		if isGone && p.isEventOpen {
-			h.events.setEnd(p.event, cs.now)
+		if isGone && p.openEvent != nil {
+			h.events.setEnd(p.openEvent, cs.now)
 		}
 		return isGone
 	})
@@ -107,23 +112,37 @@ func (p *hostHistory) recordLoad(s *memberStatus, ahead int) {
 	*last = LoadPoint{max(last.Load, point.Load), max(last.CPU, point.CPU)}
 }
 
-// recordOtherWork keeps the event for the other work on the named host.
+// recordOtherWork keeps an event for each job on the named host.
 func (p *hostHistory) recordOtherWork(events *eventLog, name string, work node.OtherWork, now time.Time) {
-	if p.hasOtherWork != (work.Share > 0) {
+	next := job{work.Kind, work.Unit}
+	hasChanged := p.hasOtherWork != (work.Share > 0)
+	if hasChanged {
 		p.hasOtherWork, p.otherWorkAt = work.Share > 0, now
 	}
-	isLasting := p.hasOtherWork && now.Sub(p.otherWorkAt) >= otherWorkEventDelay
-	switch {
-	case isLasting == p.isEventOpen:
-	case !isLasting:
-		events.setEnd(p.event, now)
-	case p.event != nil && now.Sub(p.event.Until) < otherWorkPause:
-		p.event.Why = "repeatedly " + DescribeOtherWork(work)
-		events.setEnd(p.event, time.Time{})
-	default:
-		p.event = events.begin(Event{At: p.otherWorkAt, Member: name, State: eventStateLoaded, Why: DescribeOtherWork(work)}, now)
+	// The unit of a job may be known only at times.
+	if hasChanged || next.kind != p.job.kind || (next.unit != p.job.unit && next.unit != "" && p.job.unit != "") {
+		if p.openEvent != nil {
+			events.setEnd(p.openEvent, now)
+		}
+		p.job, p.jobAt, p.openEvent = next, now, nil
 	}
-	p.isEventOpen = isLasting
+	if !p.hasOtherWork || p.openEvent != nil {
+		return
+	}
+	p.job.unit = cmp.Or(p.job.unit, next.unit)
+	if now.Sub(p.jobAt) < otherWorkEventDelay {
+		return
+	}
+	maps.DeleteFunc(p.events, func(_ job, e *Event) bool { return now.Sub(e.Until) >= otherWorkPause })
+	why := DescribeOtherWork(node.OtherWork{Share: work.Share, Kind: p.job.kind, Unit: p.job.unit})
+	p.openEvent = p.events[p.job]
+	if p.openEvent != nil {
+		p.openEvent.Why = cleanEventText("repeatedly " + why)
+		events.setEnd(p.openEvent, time.Time{})
+		return
+	}
+	p.openEvent = events.begin(Event{At: p.jobAt, Member: name, State: eventStateLoaded, Why: why}, now)
+	p.events[p.job] = p.openEvent
 }
 
 // DescribeOtherWork returns text such as "busy with other work: backup.service takes its CPUs".

@@ -61,7 +61,7 @@ func TestEveryOutputShowsABatchJob(t *testing.T) {
 		status.WantTexts(t, "the page", getPage(s, ""), "<h1>"+status.HealthyHeadline+"</h1>")
 		status.WantTexts(t, "the table", getPage(s, "?as=table"), reason+"</small><td>web<td>6.25<td>100%<td>25%<td>0.0 s")
 		status.WantTexts(t, "the details", getPage(s, "?member=www2"), "Load in the last 15 minutes, at most 6.25")
-		status.WantTexts(t, "the terminal", terminalOf(s, t), "STATE LOAD CPU MEM AGE", "www2 web up 6.25 100% 25% 0.0 s", reason)
+		status.WantTexts(t, "the terminal", terminalOf(s, t), "STATE LOAD CPU MEM", "www2 web up 6.25 100% 25%", reason)
 		status.WantTexts(t, "the JSON", strings.Join(strings.Fields(getPage(s, "view.json")), ""),
 			`"other_work":true,"other_work_share":1,"other_work_kind":"cpu","other_work_unit":"backup.service"`)
 		labels := fmt.Sprintf("{id=%q,node=\"www2\"} ", s.Node("www2").ID.String())
@@ -116,6 +116,20 @@ func TestEventsOfOtherWork(t *testing.T) {
 	}
 }
 
+func TestEachJobKeepsItsEvent(t *testing.T) {
+	s := status.NewSimCluster(1).Advance(15)
+	s.SetRates("www1", 0, 0)
+	for _, unit := range []string{"backup.service", "logship.service", "backup.service"} {
+		s.SetHost("www1", 6, 1).Node("www1").Stats.Use = node.HostUse{Cores: 4, CPU: 1, Unit: unit}
+		s.Advance(30).SetHost("www1", 0, 0).Advance(60)
+	}
+	lines := eventLines(s)
+	if len(lines) != 2 || !strings.Contains(lines[0], "repeatedly busy with other work: backup.service") ||
+		!strings.Contains(lines[1], "s): busy with other work: logship.service") {
+		t.Errorf("the events are %q", lines)
+	}
+}
+
 func TestLoadChartCoversFifteenMinutes(t *testing.T) {
 	s := status.NewSimCluster(1).SetHost("www1", 9, 0).Advance(20).SetHost("www1", 3, 0).Advance(14 * 60)
 	status.WantTexts(t, "the details", getPage(s, "?member=www1"), "at most 9.00")
@@ -156,7 +170,7 @@ func TestFrontWithoutBeatsBlamesItselfAndShowsNoOldLoad(t *testing.T) {
 	s.Advance(2)
 	s.Silent["lb2"], s.Silent["www1"], s.Node("www1").Kept = true, true, true
 	s.Info.Findings = []finding.Finding{{Kind: "alone", Text: "silent members (www1) answer requests and stay in use"}}
-	status.WantTexts(t, "the terminal", terminalOf(s.Advance(20), t), "www1 web up – – – 20 s")
+	status.WantTexts(t, "the terminal", terminalOf(s.Advance(20), t), "www1 web up – – – ")
 	if got := s.View().Verdict.Text; got != "Visitors may be affected: lb receives no beats" {
 		t.Errorf("the headline is %q", got)
 	}

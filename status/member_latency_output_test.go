@@ -31,7 +31,7 @@ func TestMemberPercentiles(t *testing.T) {
 			t.Errorf("%s: p50 %v and p99 %v of %d requests", name, r.P50, r.P99, r.Timed)
 		}
 		v := s.View()
-		for _, out := range []string{terminalText(v, 100), string(render(t, v, "as=table")), string(render(t, v, "member="+name))} {
+		for _, out := range []string{terminalText(v, 0), string(render(t, v, "as=table")), string(render(t, v, "member="+name))} {
 			if !strings.Contains(out, status.FormatLatency(r.P99)) || !strings.Contains(out, "measured by lb") {
 				t.Errorf("%s: no p99 or no source in\n%s", name, out)
 			}

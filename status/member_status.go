@@ -23,6 +23,8 @@ const (
 const (
 	fullThreshold    = 0.92
 	failingThreshold = 0.02 // an error ratio that is worth showing although the member works
+	// checkDelay is how long a member that was lost may take to report new results of its pages.
+	checkDelay = 5 * time.Second
 )
 
 // memberStatus is the state of one member in a clusterStatus.
@@ -34,6 +36,8 @@ type memberStatus struct {
 	requestRate, errorRate float64  // per second, over rateWindow
 	utilization            *float64 // nil if unknown
 	health                 node.Health
+	isDead                 bool // by its health, it serves no page
+	isRepaired             bool // see hasOnlyOldEvidence; health is then zero
 	condition              Condition
 	conditionSince         time.Time // changes between Well and Full do not count
 }
@@ -51,6 +55,9 @@ func (e memberEntry) state() State {
 	}
 	return Down
 }
+
+// hasClients reports whether the last beat of the member's node had requests of clients.
+func (e memberEntry) hasClients() bool { return e.member.Node != nil && len(e.member.Node.Traffic) > 0 }
 
 // capacity returns the member's unweighted number of concurrent request slots, or 0 if unknown.
 func (e memberEntry) capacity() float64 {
@@ -109,16 +116,23 @@ func (m *memberStatus) extrapolateToAllFronts(slots float64) (float64, bool) {
 }
 
 func (m *memberStatus) computeCondition(now time.Time) {
+	m.health = m.member.Health(now)
+	hasOldChecks := m.history != nil && now.Sub(m.history.lostAt) < checkDelay
+	m.isDead = (m.health.AllPages && !m.health.PassesAgain) || (m.health.FailsMostChecks && !hasOldChecks) ||
+		m.health.Has(node.FaultCheck|node.FaultUnreachable|node.FaultSilent)
 	w := m.announcedLoad()
 	if p := m.history; p != nil {
-		w = memberLoad{
-			requestRate: p.requests.mean(), errorRate: max(p.errors.mean(), p.localFailures.mean()), busySlots: p.busySlots.mean(),
+		w = p.currentLoad()
+		if m.farmStatus != nil && m.capacity() > 0 && w.busySlots > m.capacity() { // a backlog would count long after its end
+			w.busySlots = min(w.busySlots, p.busySlots.meanOfLast(2))
 		}
+	}
+	if m.hasOnlyOldEvidence(now, w) {
+		m.isRepaired, m.health, w.errorRate = true, node.Health{}, 0
 	}
 	m.requestRate = w.requestRate
 	m.errorRate = w.errorRate
 	m.utilization = m.utilizationFor(w.busySlots)
-	m.health = m.member.Health(now)
 	switch state := m.state(); {
 	case state == Draining, state == Leaving, state == Left, state == Off:
 		m.condition = Aside
@@ -133,6 +147,23 @@ func (m *memberStatus) computeCondition(now time.Time) {
 	}
 	m.conditionSince = m.conditionStart(now)
 }
+
+// hasOnlyOldEvidence reports whether all that speaks against the member is from an outage, its own or
+// that of all hosts, which has ended. Balancing distrusts it for longer.
+func (m *memberStatus) hasOnlyOldEvidence(now time.Time, w memberLoad) bool {
+	p, h := m.history, m.health
+	isSuspect := h.State == node.HealthFailing || h.FailsAlone || w.errorRate > 0
+	if p == nil || m.farmStatus == nil || m.state() != Up || !isSuspect || p.errors.last()+p.localFailures.last() > 0 {
+		return false
+	}
+	if f := m.farmStatus; f.history != nil && now.Sub(f.history.sharedAt) <= rateWindow && f.pages == nil && f.failureRate() == 0 {
+		return true
+	}
+	return p.wasDead && !m.isDead && !h.Has(node.FaultRejections|node.FaultHangs)
+}
+
+// failsNow reports whether most of the member's latest requests have failed.
+func (m *memberStatus) failsNow() bool { return m.errorRate > m.requestRate/2 }
 
 // IgnoringFull maps Full to Well. Full is too transient to create events for.
 func (c Condition) IgnoringFull() Condition {
@@ -191,7 +222,8 @@ func (m *memberStatus) describeFailure() string {
 	if m.health.Has(node.FaultHangs | node.FaultRejections) {
 		return m.health.Reason()
 	}
-	if p := m.history; p != nil && p.condition == Failing && len(p.failures) > 0 {
+	if p := m.history; p != nil && p.condition == Failing && len(p.failures) > 0 &&
+		p.conditionSince.Sub(p.failures[0].At) < rateWindow && p.failures[0].At.After(p.lostAt) {
 		return p.failures[0].Text // fronts report only their last error, maybe another member's
 	}
 	if m.health.FailsAlone && m.errorRate == 0 {

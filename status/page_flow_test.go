@@ -67,9 +67,6 @@ func TestMapShowsEachHostOnce(t *testing.T) {
 		t.Error(d)
 	}
 	status.WantTexts(t, "the page", getPage(s, ""), "4 hosts up", "Shares of the requests in the last 10 s", `<a href="?farm=wiki">wiki.example.com</a>`)
-	if lines := mapLines(s, t, "?farm=wiki"); len(lines) != 4 || !strings.HasPrefix(lines[3], "100% www2") {
-		t.Errorf("the map of the wiki has %q", lines)
-	}
 }
 
 func TestBarShowsAllUseOfTheCPUs(t *testing.T) {

@@ -7,6 +7,9 @@ import (
 	"backhand/gossip/text/human"
 )
 
+// reasonTimeout is the [PageProblem.Reason] of a page that gets no response.
+const reasonTimeout = "timeout"
+
 // PageProblem says that pages of a farm fail that used to succeed. Failed requests need an operator
 // only while there is one. Its strings may be untrusted.
 type PageProblem struct {
@@ -26,6 +29,17 @@ type PageProblem struct {
 }
 
 func (f *farmStatus) hasOutage() bool { return f.pages != nil && f.pages.IsOutage }
+
+// failsEverything reports whether pages fail, and next to no request succeeds. An outage takes longer
+// to confirm.
+func (f *farmStatus) failsEverything() bool { return f.pages != nil && f.errorRatio() > allErrorRatio }
+
+// hasHarmlessPageProblem reports whether visitors get all their pages despite f.pages: occasional
+// errors have ended, or the agents' own requests wait behind slow work.
+func (f *farmStatus) hasHarmlessPageProblem(now time.Time) bool {
+	p := f.pages
+	return p != nil && ((!p.IsOutage && p.Since.IsZero() && f.failureRate() == 0) || (p.Reason == reasonTimeout && f.isBusy(now)))
+}
 
 // describeExample returns text such as "GET /cart: returns 500".
 func (p *PageProblem) describeExample() string {

@@ -22,7 +22,7 @@ func TestMapShowsTheSharesOfTheSelectedRoute(t *testing.T) {
 			}
 		}
 	}
-	wantShares("lb has sent no request for this route yet", nil)
+	wantShares("lb has sent no request for this route in the last 10 s", nil)
 
 	all, equal := []string{}, map[string]string{}
 	for _, n := range s.Nodes[1:] { // more than the JSON lists
@@ -32,8 +32,16 @@ func TestMapShowsTheSharesOfTheSelectedRoute(t *testing.T) {
 	wantShares("200 requests that lb sent for this route in the last 10 s", equal)
 
 	s.Info.Routes[0].Chain = []string{"byLabel big"}
-	s.Advance(1).SendEachSecond(1, "www1", "www2", "www2", "www2").Advance(300)
-	wantShares("4 requests that lb sent for this route with its present chain", map[string]string{"www1": "25%", "www2": "75%"})
+	s.Advance(1).SendEachSecond(1, "www1", "www2", "www2", "www2").Advance(12)
+	wantShares("4 requests that lb sent for this route in the last 13 s", map[string]string{"www1": "25%", "www2": "75%"})
+
+	s.SendEachSecond(1, "www1", "www2").SetDown("www2", "connect: connection refused")
+	s.Advance(1)
+	if line := mapLine(s, t, "?route=/", "www2"); !strings.HasPrefix(line, "0% www2") {
+		t.Errorf("the map has %q for a host that is down", line)
+	}
+	s.SendEachSecond(21, "www1")
+	wantShares("21 requests that lb sent for this route in the last 21 s", map[string]string{"www1": "100%"})
 
 	status.WantTexts(t, "the page for an unknown route", getPage(s, "?route=/gone"), "Shares of the requests")
 }

@@ -246,7 +246,8 @@ func TestRefreshForBrowsersWithoutScript(t *testing.T) {
 		page := render(t, status.View{Agent: status.Agent{ID: "0123456789", ConfigHash: "0123456789"}}, "refresh="+query)
 		_, got, _ := strings.Cut(string(page), `<noscript><meta http-equiv="refresh" content="`)
 		got, _, _ = strings.Cut(got, `"`)
-		if got != want {
+		got, to, _ := strings.Cut(got, "; url=")
+		if got != want || (got != "" && !strings.HasPrefix(to, "?")) || strings.Contains(to, "evil") {
 			t.Errorf("?refresh=%s is %q, want %q", query, got, want)
 		}
 	}

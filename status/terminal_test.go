@@ -43,8 +43,8 @@ func TestTerminalOutputHasNoControlCharacters(t *testing.T) {
 				t.Fatalf("width %d: character %q at %d", width, r, i)
 			}
 		}
-		if n := strings.Count(b.String(), "\n"); width == 0 && n != 47 {
-			t.Errorf("got %d lines, want 47: a name may have added a line break", n)
+		if n := strings.Count(b.String(), "\n"); width == 0 && n != 49 {
+			t.Errorf("got %d lines, want 49: a name may have added a line break", n)
 		}
 	}
 }
@@ -72,7 +72,7 @@ func TestNarrowTerminalKeepsNameAndState(t *testing.T) {
 		if err := term.WriteTable(v, &b, width); err != nil {
 			t.Fatal(err)
 		}
-		for _, word := range []string{"HOSTNAME", "STATE", "IN FLIGHT", "www3", "silent", "2 d 23 h"} {
+		for _, word := range []string{"HOSTNAME", "STATE", "BUSY", "P50", "www3", "silent", "2 d 23 h"} {
 			if !strings.Contains(b.String(), word) {
 				t.Errorf("width %d: no %q in\n%s", width, word, b.String())
 			}

@@ -66,6 +66,7 @@ const (
 	criticalErrorRatio  = 0.01 // of a farm's requests
 	WarningErrorRatio   = 0.001
 	mostErrorRatio      = 0.65
+	allErrorRatio       = 0.98
 	warningUtilization  = 0.85
 	minMaintenanceRatio = 0.25 // of all requests
 	slowP99Factor       = 3    // times the baseline p99
@@ -91,6 +92,7 @@ const (
 	causeNoMemberAvailable
 	causeFailedRequests
 	causeHangingFarm
+	causeStalledFarm
 	causeClosedFarm
 	causeMissingCertificate
 	causeFailedHandshakes
@@ -118,6 +120,7 @@ type trackedCause struct {
 	resolvedText string // replaces Text once resolved; if empty, the cause is dropped at once
 	// isAboutRequests is set for a causeNoMemberAvailable whose Text says where the requests go.
 	isAboutRequests bool
+	hadClients      bool // one of its members is cut off, and was a front
 }
 
 func (c trackedCause) withMembers(members []*memberStatus) trackedCause {
@@ -238,11 +241,27 @@ func (cs *clusterStatus) verdict(causes []trackedCause) Verdict {
 	case len(cs.farms) == 0 && len(cs.info.Routes) == 0:
 		v.Level, v.Text = finding.LevelLook, "No farms yet"
 	}
+	if late := cs.findLateFront(); late != nil && len(causes) == 0 {
+		v.Text = "Waiting for beats from " + ShortenName(human.Printable(late.member.Name))
+	}
 	if v.Level == cs.history.level {
 		v.Since = cmp.Or(cs.history.levelSince, cs.now)
 	}
 	v.Since = toWallClock(v.Since, cs.now)
 	return v
+}
+
+// findLateFront returns a host with clients that has missed beats, but is not silent yet, or nil.
+// Nobody knows whether its visitors are served.
+func (cs *clusterStatus) findLateFront() *memberStatus {
+	const lateBeats = 3
+	for i := range cs.members {
+		m := &cs.members[i]
+		if n := m.member.Node; m.hasClients() && !m.member.Self && n.State == node.Up && n.Age(cs.snapshotClock) > n.Beats(lateBeats) {
+			return m
+		}
+	}
+	return nil
 }
 
 // clusterCauses returns the causes that are not specific to one farm.
@@ -304,13 +323,19 @@ func (cs *clusterStatus) clusterCauses() (all []trackedCause) {
 		c.More, c.Alert = len(fronts)-len(c.Members), alertMaintenance
 		c.Remedy = "remove that route's answer when you are done, and reload"
 	}
-	if baseline := baselineMedian(cs.history.clusterPoints, func(p historyPoint) float32 { return p.requests }); baseline >= minSignificantRate && cs.requestRate < lowTrafficRatio*baseline {
+	if baseline := baselineMedian(cs.history.clusterPoints, func(p historyPoint) float32 { return p.requests }); baseline >= minSignificantRate && cs.requestRate < lowTrafficRatio*baseline && !slices.ContainsFunc(cs.farms, cs.holdsUpRequests) {
 		// Requests count when they end, so the start of a hang looks like a loss of traffic.
 		add(causeKey{kind: causeLowTraffic}, "Unusually few requests are completing",
 			FormatRate(cs.requestRate)+"/s, usually "+FormatRate(baseline)+"/s: requests hang, or fewer arrive", time.Time{})
 		all[len(all)-1].Remedy = "open the site from outside, and run backhand doctor if that fails"
 	}
 	return all
+}
+
+// holdsUpRequests reports whether the farm has a cause that explains why few requests complete.
+func (cs *clusterStatus) holdsUpRequests(f *farmStatus) bool {
+	hang, _ := cs.describeHang(f)
+	return hang != "" || f.hasOutage() || (f.info != nil && f.info.IsStalled(cs.now))
 }
 
 // drainedFrontsCause returns a cause if separate fronts are drained, and no node with routes is up.
@@ -368,7 +393,12 @@ func (cs *clusterStatus) farmCauses(f *farmStatus) (all []trackedCause) {
 		return trackedCause{Cause: c, causeKey: causeKey{kind, f.name}, resolvedText: resolvedText}
 	}
 	lost, failing := filterByCondition(f.members, Lost), filterByCondition(f.members, Failing)
-	if f.availableMembers == 0 {
+	hang, _ := cs.describeHang(f)
+	isBusy := len(lost) > 0 && f.isBusy(cs.now)
+	if isBusy {
+		all = append(all, warning(causeNearCapacity, name+" is busy", name+" was recently busy",
+			"its requests succeed slowly, and health checks wait behind them"))
+	} else if f.availableMembers == 0 {
 		all = cs.noMemberCause(f, lost)
 	} else if len(lost) > 0 {
 		all = append(all, cs.unavailableCause(causeKey{causeMembersUnavailable, f.name}, lost, "members of "+name))
@@ -380,11 +410,8 @@ func (cs *clusterStatus) farmCauses(f *farmStatus) (all []trackedCause) {
 			c.Level = finding.LevelErrors
 		}
 		all = append(all, c)
-	} else if len(failing) > 0 {
-		text := ShortenName(human.Printable(failing[0].member.Name)) + " is failing"
-		if len(failing) > 1 {
-			text = fmt.Sprintf("%d members of %s are failing", len(failing), name)
-		}
+	} else if len(failing) > 0 && (hang == "" || f.sortMembers().serving > 0) {
+		text := describeFailingMembers(failing, name)
 		all = append(all, warning(causeFailingMembers, text, "", failing[0].describeFailure()).withMembers(failing))
 	}
 	if cs.isClosed(f) {
@@ -393,14 +420,16 @@ func (cs *clusterStatus) farmCauses(f *farmStatus) (all []trackedCause) {
 		c.Level = finding.LevelErrors
 		all = append(all, c)
 	}
-	if detail, _ := cs.describeHang(f); detail != "" {
-		c := warning(causeHangingFarm, "Requests to "+name+" are hanging", "Requests to "+name+" hung recently", detail)
+	if hang != "" {
+		c := warning(causeHangingFarm, "Requests to "+name+" are hanging", "Requests to "+name+" hung recently", hang)
 		if full := filterByCondition(f.members, Full); len(full) == f.availableMembers {
 			c = c.withMembers(full) // naming only some would blame them for a common cause
 		}
 		c.Level = finding.LevelErrors
 		all = append(all, c)
-	} else if f.utilization != nil && *f.utilization > warningUtilization && (f.isOverloaded() || !f.mayHoldLongPolls()) {
+	} else if f.info != nil && f.info.IsStalled(cs.now) {
+		all = append(all, warning(causeStalledFarm, "Requests to "+name+" are waiting", "", "no page has arrived for some seconds"))
+	} else if !isBusy && f.isNearCapacity() {
 		all = append(all, warning(causeNearCapacity, name+" is near capacity", name+" was recently near capacity",
 			FormatPercent(*f.utilization)+" busy"))
 	}
@@ -413,6 +442,36 @@ func (cs *clusterStatus) farmCauses(f *farmStatus) (all []trackedCause) {
 		}
 	}
 	return all
+}
+
+// describeFailingMembers names the failing members of a farm. Those that balancing avoids get few
+// requests, so they may have been repaired since their last one.
+func describeFailingMembers(failing []*memberStatus, farm string) string {
+	isCurrent := slices.ContainsFunc(failing, func(m *memberStatus) bool {
+		p := m.history
+		return p == nil || p.errors.meanOfLast(2)+p.localFailures.meanOfLast(2) > 0 || m.health.Has(node.FaultHangs|node.FaultRejections)
+	})
+	subject, verb := ShortenName(human.Printable(failing[0].member.Name)), " is failing"
+	if len(failing) > 1 {
+		subject, verb = fmt.Sprintf("%d members of %s", len(failing), farm), " are failing"
+	}
+	if !isCurrent {
+		verb = " failed recently"
+	}
+	return subject + verb
+}
+
+// isNearCapacity reports whether the farm has been busy, and still was in the last two samples.
+func (f *farmStatus) isNearCapacity() bool {
+	isStillBusy := func(m *memberStatus) bool {
+		if m.history == nil {
+			return true
+		}
+		share := m.utilizationFor(m.history.busySlots.meanOfLast(2))
+		return share != nil && *share > warningUtilization
+	}
+	return f.utilization != nil && *f.utilization > warningUtilization &&
+		(f.isOverloaded() || (slices.ContainsFunc(f.members, isStillBusy) && !f.mayHoldLongPolls()))
 }
 
 // isOverloaded reports whether a member has a queue although its web server responds.
@@ -568,6 +627,7 @@ func (cs *clusterStatus) unavailableCause(key causeKey, lost []*memberStatus, pl
 	if i := slices.IndexFunc(lost, (*memberStatus).isCutOff); i >= 0 {
 		c.Remedy = lost[i].describeRemedy()
 	}
+	c.hadClients = slices.ContainsFunc(lost, func(m *memberStatus) bool { return m.isCutOff() && m.hasClients() })
 	word := Stale.Label()
 	if slices.ContainsFunc(lost, func(m *memberStatus) bool { return m.state() != Stale }) {
 		word = "unavailable"
@@ -616,17 +676,18 @@ func (cs *clusterStatus) describeProblems(members []*memberStatus) string {
 // describeErrorRatio describes a farm's error ratio coarsely, so that the text does not flicker.
 func describeErrorRatio(share float64, farm string) string {
 	switch {
-	case share > 0.98:
+	case share > allErrorRatio:
 		return "All requests to " + farm + " are failing"
 	case share > mostErrorRatio:
 		return "Most requests to " + farm + " are failing"
 	}
 	distance := func(n float64) float64 { return math.Abs(math.Log(n * share)) }
 	n := slices.MinFunc([]float64{2, 3, 5, 10, 20, 50, 100, 200, 500, 1000}, func(a, b float64) int { return cmp.Compare(distance(a), distance(b)) })
-	return "1 in " + human.Count(uint64(n)) + " requests to " + farm + " is failing"
+	return "1 in " + human.Count(uint64(n)) + " recent requests to " + farm + " failed"
 }
 
-func ShortenName(name string) string { return tabular.Truncate(name, 48) }
+// ShortenName limits a name for a sentence. It keeps the whole first label of a DNS name.
+func ShortenName(name string) string { return tabular.Truncate(name, 64) }
 
 // SubjectText names the cause's members, or else its farm.
 func (c Cause) SubjectText() string {

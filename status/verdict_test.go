@@ -56,8 +56,8 @@ func TestVerdict(t *testing.T) {
 		{"an origin returns errors", func(s *SimCluster) {
 			s.SetRates("www3", 20, 6)
 			s.SetTraffic("lb", "web", 60, 6, usual).Blamed = "www3"
-		}, "2 1 in 10 requests to web is failing | www3: returns 500"},
-		{"a few errors", func(s *SimCluster) { s.SetTraffic("lb", "web", 100, 0.2, usual).Blamed = "www1" }, "1 1 in 500 requests to web is failing | www1: returns 500"},
+		}, "2 1 in 10 recent requests to web failed | www3: returns 500"},
+		{"a few errors", func(s *SimCluster) { s.SetTraffic("lb", "web", 100, 0.2, usual).Blamed = "www1" }, "1 1 in 500 recent requests to web failed | www1: returns 500"},
 		{"origin errors do not reach clients", func(s *SimCluster) { s.SetRates("www3", 20, 6) }, "1 Visitors are served, but www3 is failing | www3: fails requests"},
 		{"errors on another front from a physical that only it knows", func(s *SimCluster) {
 			c := s.SetTraffic("www1", "reports", 5, 5, usual)
@@ -216,7 +216,7 @@ func TestErrorsThatDipAreNotReportedAsEnded(t *testing.T) {
 	s.SetTraffic("lb", "web", 100, 2, time.Millisecond)
 	s.Advance(5).SetTraffic("lb", "web", 100, 0.5, time.Millisecond)
 	v := s.Advance(5).View().Verdict
-	if v.Level != finding.LevelErrors || !strings.Contains(v.Text, "failing") || len(v.Causes) != 1 || !v.Causes[0].Until.IsZero() {
+	if v.Level != finding.LevelErrors || !strings.Contains(v.Text, "1 in 200") || len(v.Causes) != 1 || !v.Causes[0].Until.IsZero() {
 		t.Errorf("got %+v, want one ongoing cause", v)
 	}
 }

@@ -99,6 +99,7 @@ type RouteView struct {
 
 	// This agent's traffic in the last ten seconds; zero if the route was idle.
 	Rate   float64 `json:"requests_per_second"`
+	Errors float64 `json:"errors_per_second,omitempty"`
 	Pinned float64 `json:"pinned,omitempty"` // the share that a session sent to its member
 	Left   []int   `json:"left,omitempty"`   // mean candidates after each step of Chain
 	To     []Share `json:"to,omitempty"`     // members with the most requests

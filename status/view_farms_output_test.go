@@ -169,7 +169,7 @@ func TestStatsAreTruncatedOnPageButNotInJSON(t *testing.T) {
 	if got, want := cell.StatsCell(v.Rows[0]), "s00 0, s01 1, s02 2, s03 3, 60 more"; got != want {
 		t.Errorf("the page has %q, want %q", got, want)
 	}
-	page := string(render(t, v, "member=app01"))
+	page := string(render(t, v, "member=app01&all=values"))
 	if !strings.Contains(page, ">s00 0, s01 1, s02 2, s03 3, 60 more<") || strings.Contains(page, "s04") {
 		t.Error("the page does not show exactly the first four statistics")
 	}

@@ -94,6 +94,9 @@ type Host struct {
 	Dispatched   float64 `json:"dispatched_per_second"`
 	DiskFull     bool    `json:"disk_full,omitempty"` // see node.Node.DiskFull
 
+	// Sent has the recent requests of the node's own clients.
+	Sent []FarmRate `json:"sent,omitempty"`
+
 	// CPUUsed is the share of the CPUs in use over the last ten seconds. It is nil if the node is
 	// silent or has not been sampled yet.
 	CPUUsed *float64 `json:"cpu_used,omitempty"`
@@ -103,6 +106,12 @@ type Host struct {
 	OtherWorkShare float64 `json:"other_work_share,omitempty"`
 	OtherWorkKind  string  `json:"other_work_kind,omitempty"`
 	OtherWorkUnit  string  `json:"other_work_unit,omitempty"`
+}
+
+// FarmRate is the rate of one front's requests to a farm.
+type FarmRate struct {
+	Farm string  `json:"farm"`
+	Rate float64 `json:"requests_per_second"`
 }
 
 // Service holds the metrics that a node announced for one of its farms.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"backhand/gossip/finding"
+	"backhand/gossip/node"
 	"backhand/gossip/text/human"
 )
 
@@ -23,8 +24,9 @@ type FarmFigures struct {
 	Busy       *float64 `json:"busy"`      // their utilization; nil if unknown
 	// Spare is how many of them could fail, largest first, with the rest staying below 95%
 	// utilization. It is nil if unknown.
-	Spare  *int   `json:"spare"`
-	Series Series `json:"series"`
+	Spare     *int    `json:"spare"`
+	Series    Series  `json:"series"`
+	Abandoned float64 `json:"abandoned_per_second,omitempty"` // see View.Abandoned
 	// Label names the farm's sites for people. It is empty if the farm has none.
 	Label string `json:"label,omitempty"`
 }
@@ -74,7 +76,8 @@ func (cs *clusterStatus) fillView(v *View) {
 func (f *farmStatus) newFarmFigures(points []historyPoint) FarmFigures {
 	out := FarmFigures{
 		Name: human.Printable(f.name), Label: LabelSites(f.sites, ""), Rate: f.traffic.Requests, Errors: f.traffic.Errors,
-		P50: f.traffic.Wait(0.5).Seconds(), P99: f.traffic.Wait(0.99).Seconds(),
+		Abandoned: f.traffic.Abandoned,
+		P50:       f.traffic.Wait(0.5).Seconds(), P99: f.traffic.Wait(0.99).Seconds(),
 		Members: f.memberCount(), CanServe: f.availableMembers, Busy: f.utilization, Spare: f.spareMembers,
 		Series: Series{
 			Requests: mapPoints(points, func(p historyPoint) float32 { return p.requests }),
@@ -87,6 +90,9 @@ func (f *farmStatus) newFarmFigures(points []historyPoint) FarmFigures {
 	if f.info != nil {
 		out.Candidates = countCandidates(f.info)
 	}
+	if f.hasOutage() || f.failsEverything() { // errors are cheap, and say nothing about capacity
+		out.Spare = nil
+	}
 	return out
 }
 
@@ -95,6 +101,9 @@ func (cs *clusterStatus) newRow(m *memberStatus) Row {
 	if n := m.member.Node; n != nil && !n.Untrusted {
 		r.Seal = new(newSeal(n, m.member.Self, cs.info.Keys))
 		cs.fillHost(r.Host, n.ID)
+		if !m.hasOutdatedLoad() {
+			r.Host.Sent = listSent(n, m.member.Farm)
+		}
 	}
 	r.Condition = m.condition
 	if m.condition == Failing {
@@ -112,6 +121,16 @@ func (cs *clusterStatus) newRow(m *memberStatus) Row {
 		}
 	}
 	return r
+}
+
+// listSent returns a node's requests to the farm of its row or, if that is "", to each farm.
+func listSent(n *node.Node, farm string) (all []FarmRate) {
+	for i := range n.Traffic {
+		if t := &n.Traffic[i]; t.Farm != "" && (farm == "" || t.Farm == farm) {
+			all = append(all, FarmRate{human.Printable(t.Farm), FiniteOrZero(float64(t.Requests) / t.Over.Seconds())})
+		}
+	}
+	return all
 }
 
 // riskFindings returns the findings for View.Outlook: risks that are not yet problems.

@@ -121,6 +121,17 @@ func printErrorReport(w io.Writer, r control.FailureReport, inFull bool, now tim
 	return err
 }
 
+const memberWidth = 9
+
+// shortenMember keeps the end of a long first label, because that tells the hosts of a farm apart.
+func shortenMember(name string) string {
+	label, _, _ := strings.Cut(name, ".")
+	if runes := []rune(label); len(runes) > memberWidth {
+		return "…" + string(runes[len(runes)-memberWidth+1:])
+	}
+	return name
+}
+
 func formatFailureTable(failures []control.Failure, now time.Time) []string {
 	var rows [][]string
 	hasHops := false
@@ -133,7 +144,7 @@ func formatFailureTable(failures []control.Failure, now time.Time) []string {
 			f.Reason = "(abandoned)"
 		}
 		rows = append(rows, []string{
-			f.Time.In(now.Location()).Format(time.TimeOnly), f.ID, route, f.Member, strconv.Itoa(f.Status),
+			f.Time.In(now.Location()).Format(time.TimeOnly), f.ID, route, shortenMember(f.Member), strconv.Itoa(f.Status),
 			cmp.Or(f.Reason, "(app)"), strings.TrimSpace(f.Method + " " + f.Path),
 		})
 	}
@@ -141,7 +152,7 @@ func formatFailureTable(failures []control.Failure, now time.Time) []string {
 		{Title: "TIME"},
 		{Title: "ID", MinWidth: 32},
 		{Title: "ROUTE", MinWidth: 7},
-		{Title: "MEMBER", MinWidth: 9},
+		{Title: "MEMBER", MinWidth: memberWidth},
 		{Title: "CODE"},
 		{Title: "REASON", MinWidth: 15},
 		{Title: "REQUEST", MinWidth: 12},

@@ -17,13 +17,13 @@ import (
 func statusCommand() *cli.Command {
 	return &cli.Command{
 		Name: "status", Usage: "show request health and the cluster as the running agent sees it",
-		Description: "The output begins with the summary from the status page. It fits 100 columns " +
-			"by default. With --watch, " +
+		Description: "The output begins with the summary from the status page. It fits 100 columns, " +
+			"and a healthy cluster fits on a screen. With --watch, " +
 			"each member has a timeline with one character per second: a bar for its load, - if " +
 			"no beat arrived, ! if it was lost for another reason, and ~ if it was taken out of service.",
 		Flags: agentClientFlags(
 			jsonFlag(),
-			&cli.BoolFlag{Name: "wide", Usage: "show all columns, and do not wrap lines"},
+			&cli.BoolFlag{Name: "wide", Usage: "show all rows and columns, the routes and a legend, and do not wrap lines"},
 			&cli.BoolFlag{
 				Name: "watch", Aliases: []string{"w"},
 				Usage: "refresh every second until Ctrl-C",

@@ -30,6 +30,8 @@ type Health struct {
 	FailsAlone bool
 	// FailsMostChecks is set if it fails most of serve.check_pages.
 	FailsMostChecks bool
+	// PassesAgain is set if serve.check_pages have recovered since its last failed request.
+	PassesAgain bool
 
 	losesSessions bool // see Member.LosesSession
 }
@@ -175,6 +177,21 @@ func (m *Member) assessFailures(classes *[numClasses]classHistory, compared []*M
 			m.assessment.add(FaultErrors, s.count(now.Add(-evidenceTime)) > 0)
 		}
 	}
+}
+
+// IsStalled reports whether several of this agent's requests wait for the farm, some of them pages and
+// far longer than usual, while it serves none.
+func (f *Farm) IsStalled(now time.Time) bool {
+	const minWaiting, minPause = 2, 2 * time.Second
+	waiting, isOverdue := int64(0), false
+	for _, m := range f.Members {
+		if m.hasServedPage(now.Add(-minPause)) {
+			return false
+		}
+		classes := m.Live.classes.Load()
+		waiting, isOverdue = waiting+m.Live.Outstanding(), isOverdue || (classes != nil && classes[allPages].failures.isOverdue(now))
+	}
+	return isOverdue && waiting >= minWaiting
 }
 
 func (m *Member) hasServedPage(since time.Time) bool {

@@ -33,7 +33,8 @@ type pageEvidence struct {
 	checksFailSince    time.Time
 	failsMostAlone     bool // it fails most of its checks, and another member passes them
 	servedAt, failedAt time.Time
-	failures           uint64 // Live.Failed
+	passedAt           time.Time // when its checks last recovered
+	failures           uint64    // Live.Failed
 }
 
 func (m *Member) updatePageEvidence(now time.Time) *pageEvidence {
@@ -48,6 +49,9 @@ func (m *Member) updatePageEvidence(now time.Time) *pageEvidence {
 	}
 	hasBeat := m.Answers() && !m.IsSilent(now)
 	passesAgain := e.checks.failed < before.failed && e.checks.passed > 0
+	if passesAgain && e.checks.failed == 0 {
+		e.passedAt = now
+	}
 	if passesAgain || (hasBeat && m.Service.Completions > 0) {
 		e.servedAt = now
 	}
@@ -61,8 +65,9 @@ func (m *Member) updatePageEvidence(now time.Time) *pageEvidence {
 // assessMembers and findBrokenMembers.
 func (f *Farm) assessPages(alive []*Member, now time.Time) {
 	for _, m := range f.Members {
-		checks := m.updatePageEvidence(now).checks
-		m.assessment.FailsMostChecks = checks.failed > checks.passed
+		e := m.updatePageEvidence(now)
+		m.assessment.FailsMostChecks = e.checks.failed > e.checks.passed
+		m.assessment.PassesAgain = e.checks.failed == 0 && e.passedAt.After(e.failedAt)
 		m.assessment.Pages = m.judgePages(now)
 	}
 	for _, m := range alive {

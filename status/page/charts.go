@@ -199,11 +199,11 @@ func chainFunnel(r status.RouteView, expandsAuto bool) []funnelStage {
 	return out
 }
 
-// destinationsText lists the members that received most of the route's requests.
-func destinationsText(r status.RouteView) string {
+// Destinations lists the members that received most of the route's requests.
+func (p page) Destinations(r status.RouteView) string {
 	var words []string
 	for _, s := range r.To[:min(len(r.To), status.MaxNamedMembers)] {
-		words = append(words, strings.ReplaceAll(tabular.Truncate(s.Name, cell.MaxCellWidth)+" "+status.FormatPercent(s.Share), " ", "\u00a0"))
+		words = append(words, strings.ReplaceAll(p.HostLabel(s.Name)+" "+status.FormatPercent(s.Share), " ", "\u00a0"))
 	}
 	if more := len(r.To) + r.MoreTo - len(words); more > 0 {
 		words = append(words, human.Plural(more, "other"))

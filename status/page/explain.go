@@ -5,13 +5,12 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
+	"slices"
 	"strings"
 
 	"backhand/candidacy"
 	"backhand/gossip/text/human"
-	"backhand/gossip/text/tabular"
 	"backhand/status"
-	"backhand/status/internal/cell"
 )
 
 // An Explainer reports how a GET from the client would be routed, without side effects.
@@ -26,8 +25,8 @@ type Explanation struct {
 	Stages      []candidacy.Stage
 }
 
-// explainInput explains user input: a path on the page's host, or a URL with an optional scheme.
-func (explain Explainer) explainInput(text string, r *http.Request) *Explanation {
+// explainInput explains user input: a path on the given host, or a URL with an optional scheme.
+func (explain Explainer) explainInput(text, host string, r *http.Request) *Explanation {
 	text, _, _ = strings.Cut(strings.TrimSpace(text), "#")
 	if !strings.HasPrefix(text, "/") && !strings.HasPrefix(text, "http://") && !strings.HasPrefix(text, "https://") {
 		text = "http://" + text
@@ -37,17 +36,31 @@ func (explain Explainer) explainInput(text string, r *http.Request) *Explanation
 		return &Explanation{Answer: "Invalid URL. Examples: /cart, www.example.org/cart."}
 	}
 	client, _ := netip.ParseAddrPort(r.RemoteAddr) // access control has already validated it
-	return new(explain(cmp.Or(u.Host, r.Host), u.RequestURI(), client.Addr().Unmap()))
+	return new(explain(cmp.Or(u.Host, host), u.RequestURI(), client.Addr().Unmap()))
 }
 
-// formatRemarks lists the first two remarks: "www1 (3 busy of 8), www2 and 4 more".
-func formatRemarks(all []candidacy.Mark) string {
+// findDefaultSite returns the site to which a bare path belongs: the one that shows the page, or else
+// the first of the selected farms. It returns "" if the page's own host will do.
+func (p page) findDefaultSite(pageHost string) string {
+	sites, name := p.cachedView.Sites, (&url.URL{Host: pageHost}).Hostname()
+	if len(sites) == 0 || slices.ContainsFunc(sites, func(s status.Site) bool { return s.HasName(name) }) {
+		return ""
+	}
+	i := slices.IndexFunc(sites, func(s status.Site) bool { return s.Farm == p.Options.Farm })
+	return strings.Replace(sites[max(i, 0)].Name, "*", "www", 1)
+}
+
+// ExplainExample returns a URL for the empty field.
+func (p page) ExplainExample() string { return p.findDefaultSite("") + "/cart" }
+
+// FormatRemarks lists the first two remarks: "www1 (3 busy of 8), www2 and 4 more".
+func (p page) FormatRemarks(all []candidacy.Mark) string {
 	var words []string
 	for i, r := range all[:min(len(all), 2)] {
 		if i == 0 && len(all) > 1 && all[1].Note == r.Note {
 			r.Note = "" // show a shared note only once
 		}
-		words = append(words, strings.TrimSpace(tabular.Truncate(r.Name, cell.MaxCellWidth)+" "+status.Parenthesize(r.Note)))
+		words = append(words, strings.TrimSpace(p.HostLabel(r.Name)+" "+status.Parenthesize(r.Note)))
 	}
 	return strings.Join(words, ", ") + human.AndMore(len(all)-len(words))
 }

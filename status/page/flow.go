@@ -3,6 +3,7 @@ package page
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -35,9 +36,7 @@ type flow struct {
 func (p page) Flow() (f flow) {
 	var fronts, entries []*mapHost
 	var rows []*status.Row
-	hosts, route := p.groupByHost(), p.SelectedRoute()
-	isSelected := p.selectRows(route)
-	for _, h := range hosts {
+	for _, h := range p.groupByHost() {
 		if h.isFront() {
 			fronts = append(fronts, h)
 			continue
@@ -45,13 +44,10 @@ func (p page) Flow() (f flow) {
 		if h.hasClients() {
 			entries = append(entries, h)
 		}
-		if slices.ContainsFunc(h.rows, isSelected) {
-			f.Hosts = append(f.Hosts, h)
-			rows = append(rows, slices.DeleteFunc(slices.Clone(h.rows), func(r *status.Row) bool { return !isSelected(r) })...)
-		}
+		f.Hosts, rows = append(f.Hosts, h), append(rows, h.rows...)
 	}
 	changes := p.history.OtherWorkChanges()
-	counts, basis := p.countFlow(rows, route, changes)
+	counts, basis := p.countFlow(rows)
 	f.Basis, f.Entries = basis, nameHosts(entries)
 	setShares(f.Hosts, counts)
 	for _, h := range slices.Concat(fronts, f.Hosts) {
@@ -70,9 +66,13 @@ func (p page) Flow() (f flow) {
 		shortenNames(f.Hosts)
 		slices.SortStableFunc(f.Hosts, byUrgency)
 	}
+	isFiltered := slices.ContainsFunc(f.Hosts, func(h *mapHost) bool { return h.FilteredOut })
+	slices.SortStableFunc(f.Hosts, func(a, b *mapHost) int { // on a phone, a match may be screens away
+		return cmp.Compare(status.BoolToFloat(a.FilteredOut), status.BoolToFloat(b.FilteredOut))
+	})
 	if len(f.Hosts) > maxFullTiles {
 		full := 0
-		for full < maxFlowHosts && f.Hosts[full].urgency() > 0 {
+		for full < maxFlowHosts && !f.Hosts[full].FilteredOut && (isFiltered || f.Hosts[full].urgency() > 0) {
 			full++
 		}
 		f.Hosts, f.Small = f.Hosts[:full], f.Hosts[full:]
@@ -80,41 +80,36 @@ func (p page) Flow() (f flow) {
 	return f
 }
 
-// selectRows returns a function that reports whether a row belongs to the selected site or route.
-func (p page) selectRows(route *routeSelection) func(*status.Row) bool {
-	if route != nil {
-		return func(r *status.Row) bool { return route.leadsTo(r.Farm) }
-	}
-	isFarm := slices.ContainsFunc(p.AllFarms, func(f status.FarmFigures) bool { return f.Name == p.Options.Farm })
-	return func(r *status.Row) bool { return !isFarm || r.Farm == p.Options.Farm }
-}
-
-// countFlow returns numbers that are proportional to the requests of the rows, and says what they
-// count. A member's agent counts the requests of all fronts, but not by route.
-func (p page) countFlow(rows []*status.Row, route *routeSelection, otherWorkChanges map[string]time.Time) (map[*status.Row]float64, string) {
-	here := p.Agent.Name
-	if route != nil {
-		counts := map[*status.Row]float64{}
-		for _, r := range rows {
-			counts[r] = route.shareOf(r, rows)
-		}
-		switch {
-		case route.Requests == 0:
-			return counts, here + " has sent no request for this route yet"
-		case route.IsRecent:
-			return counts, fmt.Sprintf("Shares of the %s that %s sent for this route in the last 10 s", human.Plural(int(route.Requests), "request"), here)
-		}
-		return counts, fmt.Sprintf("Shares of the %s that %s sent for this route with its present chain", human.Plural(int(route.Requests), "request"), here)
-	}
-	// Shares from before a host has changed would contradict its state.
-	limit := status.MaxHistorySteps * status.StepDuration
+// findShareLimit returns how far back the shares of the rows may reach. Those from before a host has
+// changed would contradict its state.
+func (p page) findShareLimit(rows []*status.Row) time.Duration {
+	limit, otherWorkChanges := status.MaxHistorySteps*status.StepDuration, p.history.OtherWorkChanges()
 	for _, r := range rows {
 		for _, at := range []time.Time{r.Since, otherWorkChanges[r.ID]} {
 			limit = min(limit, p.Now.Sub(at))
 		}
 	}
+	return limit
+}
+
+// countFlow returns numbers that are proportional to the requests of the rows, and says what they
+// count. A member's agent counts the requests of all fronts, but not by route.
+func (p page) countFlow(rows []*status.Row) (map[*status.Row]float64, string) {
+	here := p.Agent.Name
+	if route := p.route; route != nil {
+		counts, when := map[*status.Row]float64{}, " for this route in the last "+cell.FormatRoughDuration(max(route.over, status.StepDuration))
+		for _, r := range rows {
+			counts[r] = route.shareOf(r, rows)
+		}
+		if route.requests == 0 {
+			return counts, here + " has sent no request" + when
+		}
+		return counts, fmt.Sprintf("Shares of the %s that %s sent%s", human.Plural(route.requests, "request"), here, when)
+	}
 	onlyFromHere := slices.ContainsFunc(rows, func(r *status.Row) bool { return r.Physical || r.Direct || r.Untrusted })
-	counts, over := p.history.CountRequests(rows, onlyFromHere, limit)
+	counts, over := p.history.CountRequests(rows, onlyFromHere, p.findShareLimit(rows))
+	// A member that is down may still get requests as a last resort.
+	maps.DeleteFunc(counts, func(r *status.Row, _ float64) bool { return r.Condition == status.Lost && r.State != status.Down })
 	sum := 0.0
 	for _, n := range counts {
 		sum += n
@@ -167,7 +162,7 @@ func shortenNames(hosts []*mapHost) {
 	}
 	prefixLen, suffixLen := commonAffixLengths(names)
 	for _, h := range hosts {
-		h.ShortName = tabular.Truncate(h.Name[prefixLen:len(h.Name)-suffixLen], cell.MaxCellWidth)
+		h.ShortName = h.Name[prefixLen : len(h.Name)-suffixLen]
 	}
 }
 
@@ -233,18 +228,18 @@ type flowChoice struct {
 // of a farm's requests. It returns nil if there is nothing to choose.
 func (p page) FlowChoices() []flowChoice {
 	var choices []flowChoice
-	route := p.SelectedRoute()
-	for _, f := range p.AllFarms[:min(len(p.AllFarms), maxFlowChoices)] {
-		if len(p.AllFarms) > 1 {
+	route, farms := p.route, p.cachedView.AllFarms
+	for i, f := range farms {
+		if len(farms) > 1 && (i < maxFlowChoices || f.Name == p.Options.Farm) {
 			to := link{tabular.Truncate(cmp.Or(f.Label, f.Name), 2*cell.MaxCellWidth), p.Options.FlowLink("farm", f.Name)}
 			choices = append(choices, flowChoice{to, route == nil && f.Name == p.Options.Farm})
 		}
 	}
-	routes := p.SelectableRoutes()
-	for _, r := range routes {
+	routes := keep(p.cachedView.Routes, func(r status.RouteView) bool { return r.Farm != "" })
+	for i, r := range routes {
 		isCurrent := route != nil && route.Name == r.Name
-		sharesFarm := slices.ContainsFunc(routes, func(o status.RouteView) bool { return o.Farm == r.Farm && o.Name != r.Name })
-		if isCurrent || sharesFarm || r.Split != nil {
+		sharesFarm := func(o status.RouteView) bool { return o.Farm == r.Farm && o.Name != r.Name }
+		if isCurrent || (i < maxFlowChoices && (r.Split != nil || slices.ContainsFunc(routes, sharesFarm))) {
 			choices = append(choices, flowChoice{link{"Route " + tabular.Truncate(r.Name, 2*cell.MaxCellWidth), p.Options.FlowLink("route", r.Name)}, isCurrent})
 		}
 	}

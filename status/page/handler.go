@@ -1,6 +1,7 @@
 package page
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"html/template"
@@ -164,7 +165,9 @@ func (h *handler) loadView(shared bool) *cachedView {
 	defer h.mu.Unlock()
 	if now := h.cfg.Now(); !shared || h.cachedView == nil || now.Sub(h.cachedView.createdAt) >= viewCacheTTL {
 		s, info := h.cfg.Source()
-		h.cachedView = &cachedView{View: status.NewView(s, info, now), createdAt: now, pathPrefix: h.cfg.Prefix, history: info.History, configuredRoutes: info.Routes}
+		v := newCachedView(status.NewView(s, info, now), h.cfg.Prefix)
+		v.createdAt, v.history, v.configuredRoutes = now, info.History, info.Routes
+		h.cachedView = v
 	}
 	return h.cachedView
 }
@@ -172,8 +175,10 @@ func (h *handler) loadView(shared bool) *cachedView {
 func (h *handler) newPage(r *http.Request) page {
 	q := r.URL.Query()
 	p := page{cachedView: h.loadView(q.Has("live")), Options: parsePageOptions(q), Viewer: describeClient(r), CanExplain: h.cfg.Explain != nil}
-	if p.CanExplain && p.Options.ExplainURL != "" {
-		p.Explanation = h.cfg.Explain.explainInput(p.Options.ExplainURL, r)
+	p.IsTunneled = isLoopbackHost(r.Host)
+	// A poll would give another random choice each second.
+	if p.CanExplain && p.Options.ExplainURL != "" && q.Get("live") != "poll" {
+		p.Explanation = h.cfg.Explain.explainInput(p.Options.ExplainURL, cmp.Or(p.findDefaultSite(r.Host), r.Host), r)
 	}
 	return p
 }

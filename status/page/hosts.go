@@ -2,6 +2,8 @@ package page
 
 import (
 	"cmp"
+	"fmt"
+	"hash/crc32"
 	"math"
 	"net/url"
 	"slices"
@@ -10,17 +12,19 @@ import (
 	"time"
 
 	"backhand/gossip/text/human"
-	"backhand/gossip/text/tabular"
 	"backhand/status"
 	"backhand/status/internal/cell"
 )
 
-// mapHost is a host on the map, with the rows of all its farms.
+// mapHost is a host on the map, with the rows of its farms.
 type mapHost struct {
-	rows    []*status.Row
+	rows    []*status.Row // of the selected farms
+	allRows []*status.Row
 	metrics *status.Host // nil if the host announces none, or they are outdated
 
 	Name, Href  string
+	ID          string // of its element, which keeps the focus when hosts are sorted again
+	IsSelected  bool
 	ShortName   string // without the prefix and suffix that all web servers share
 	Condition   status.Condition
 	Tags        []string // such as "this host"
@@ -45,22 +49,63 @@ type hostSite struct {
 // maxHostSites is the number of sites that the map lists for a host, those with a problem first.
 const maxHostSites = 3
 
+// hostKey identifies a host. Static servers in several farms may share a name.
+type hostKey struct{ name, id, address string }
+
+func keyOf(r *status.Row) hostKey {
+	if r.Physical {
+		return hostKey{r.Name, r.ID, r.Address}
+	}
+	return hostKey{name: r.Name, id: r.ID}
+}
+
+// findSharedNames returns the names that several hosts have.
+func findSharedNames(rows []status.Row) map[string]bool {
+	first, shared := map[string]hostKey{}, map[string]bool{}
+	for i := range rows {
+		key := keyOf(&rows[i])
+		if other, ok := first[key.name]; !ok {
+			first[key.name] = key
+		} else if other != key {
+			shared[key.name] = true
+		}
+	}
+	return shared
+}
+
+// linkTo returns the link to a host's details. prefix is from pageOptions.memberLinkPrefix.
+func (p page) linkTo(r *status.Row, prefix string) string {
+	href := prefix + url.QueryEscape(r.Name)
+	if p.sharedNames[r.Name] {
+		href += "&at=" + url.QueryEscape(r.Address)
+	}
+	return href
+}
+
 // groupByHost returns the hosts of the view's rows, sorted by zone and name.
 func (p page) groupByHost() (hosts []*mapHost) {
-	byKey, to := map[status.RowKey]*mapHost{}, p.Options.memberLinkPrefix()
+	byKey, to := map[hostKey]*mapHost{}, p.Options.memberLinkPrefix()
 	for i := range p.Rows {
 		r := &p.Rows[i]
-		key := status.RowKey{Name: r.Name, ID: r.ID}
+		key := keyOf(r)
 		if byKey[key] == nil {
-			byKey[key] = &mapHost{Name: r.Name, Href: to + url.QueryEscape(r.Name), metrics: cell.CurrentHost(*r)}
+			byKey[key] = &mapHost{
+				Name: r.Name, ShortName: r.Name, Href: p.linkTo(r, to), metrics: cell.CurrentHost(*r), IsSelected: p.Options.selects(r),
+				ID: fmt.Sprintf("host-%x", crc32.ChecksumIEEE([]byte(key.name+" "+key.id+" "+key.address))),
+			}
 			hosts = append(hosts, byKey[key])
 		}
 		byKey[key].rows = append(byKey[key].rows, r)
 	}
+	for i := range p.cachedView.Rows {
+		if r := &p.cachedView.Rows[i]; byKey[keyOf(r)] != nil {
+			byKey[keyOf(r)].allRows = append(byKey[keyOf(r)].allRows, r)
+		}
+	}
 	for _, h := range hosts {
 		slices.SortStableFunc(h.rows, func(a, b *status.Row) int { return cell.Severity(b.Condition) - cell.Severity(a.Condition) })
-		h.Condition, h.ShortName = h.rows[0].Condition, tabular.Truncate(h.Name, cell.MaxCellWidth)
-		h.FilteredOut = !slices.ContainsFunc(h.rows, p.Options.matchesRow)
+		h.Condition = h.rows[0].Condition
+		h.FilteredOut = !slices.ContainsFunc(h.rows, p.matchesRow)
 	}
 	slices.SortStableFunc(hosts, func(a, b *mapHost) int {
 		return cmp.Or(cmp.Compare(a.rows[0].Zone, b.rows[0].Zone), human.CompareNatural(a.Name, b.Name))
@@ -112,6 +157,8 @@ func (h *mapHost) Class() string {
 	return class
 }
 
+const fullDiskSentence = "Its disk is full."
+
 // describe fills in the texts. otherWorkAt is when the host's other work began, or zero.
 func (p page) describe(h *mapHost, otherWorkAt time.Time, isAvoided bool) {
 	first := h.rows[0]
@@ -123,7 +170,7 @@ func (p page) describe(h *mapHost, otherWorkAt time.Time, isAvoided bool) {
 	isStandby := h.isFront() && h.Condition == status.Well && len(p.SharedAddresses) > 0 && len(h.Holds) == 0 && !h.hasClients()
 	for tag, applies := range map[string]bool{
 		"this host": first.Self, "static": first.Physical, "untrusted": first.Untrusted, "standby": isStandby,
-		"zone " + first.Zone: first.Zone != "",
+		"zone " + first.Zone: first.Zone != "", "at " + first.Address: p.sharedNames[h.Name],
 	} {
 		if applies {
 			h.Tags = append(h.Tags, tag)
@@ -141,7 +188,7 @@ func (p page) describe(h *mapHost, otherWorkAt time.Time, isAvoided bool) {
 		sentences = append(sentences, describeLoadedHost(h.metrics, isAvoided && !h.isOut())+sinceClause(otherWorkAt, p.Now)+".")
 	}
 	if h.hasFullDisk() {
-		sentences = append(sentences, "Its disk is full.")
+		sentences = append(sentences, fullDiskSentence)
 	}
 	h.Sentence = strings.Join(sentences, " ")
 }
@@ -286,7 +333,7 @@ func (h *mapHost) Bar() (b hostBar) {
 // if those are fuller.
 func (h *mapHost) utilization() (share float64, isKnown bool) {
 	open := 0.0
-	for _, r := range h.rows {
+	for _, r := range h.allRows {
 		if r.Busy != nil {
 			share, isKnown = share+*r.Busy, true
 		}

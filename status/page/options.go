@@ -4,7 +4,6 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
-	"strings"
 
 	"backhand/gossip/node"
 	"backhand/gossip/text/human"
@@ -20,9 +19,10 @@ type pageOptions struct {
 	Sort            string           // column key; a "-" prefix reverses the order
 	TablePage       string           // 1-based
 	ConditionFilter status.Condition // empty shows all
-	Search          string           // words that must all occur in name, farm, zone, address or state
+	Search          string           // words that must all occur in a host's texts; see page.matchesRow
 	Member          string           // the member whose details are open
-	Farm, Route     string           // whose flow the map shows
+	Address         string           // of that member, if several hosts have its name
+	Farm, Route     string           // to which the page is narrowed
 	ExplainURL      string
 	ExpandedList    string // name of the list to show in full
 	Refresh         string // seconds between reloads without JavaScript; "0" pauses all updates
@@ -37,7 +37,7 @@ const (
 func (c *pageOptions) fieldsByParam() map[string]*string {
 	return map[string]*string{
 		"as": &c.Layout, "sort": &c.Sort, "page": &c.TablePage, "only": (*string)(&c.ConditionFilter), "find": &c.Search, "member": &c.Member, "url": &c.ExplainURL,
-		"farm": &c.Farm, "route": &c.Route, "all": &c.ExpandedList, "refresh": &c.Refresh,
+		"farm": &c.Farm, "route": &c.Route, "at": &c.Address, "all": &c.ExpandedList, "refresh": &c.Refresh,
 	}
 }
 
@@ -48,7 +48,7 @@ func parsePageOptions(q url.Values) (c pageOptions) {
 		switch field {
 		case &c.ExplainURL, &c.Route:
 			limit = maxExplainURLLen
-		case &c.Member, &c.Farm:
+		case &c.Member, &c.Farm, &c.Address:
 			limit = node.MaxName
 		}
 		*field = tabular.Truncate(human.Printable(q.Get(name)), limit)
@@ -75,7 +75,9 @@ func (c pageOptions) IsTable() bool { return c.Layout == "table" }
 
 // QueryWithout returns the options as a query, without the named one and those that it resets.
 func (c pageOptions) QueryWithout(name string) url.Values {
-	c.ExplainURL = ""
+	if name == "member" {
+		c.Address = ""
+	}
 	if name == "sort" || name == "only" || name == "find" {
 		c.TablePage = ""
 	}
@@ -90,6 +92,9 @@ func (c pageOptions) QueryWithout(name string) url.Values {
 
 // LinkWith returns a link to the page with one option changed.
 func (c pageOptions) LinkWith(name, value string) string {
+	if name == "refresh" && value == "" { // without JavaScript, an explanation pauses the page
+		c.ExplainURL = ""
+	}
 	q := c.QueryWithout(name)
 	if value != "" {
 		q.Set(name, value)
@@ -97,13 +102,13 @@ func (c pageOptions) LinkWith(name, value string) string {
 	return "?" + q.Encode()
 }
 
-// FlowLink returns a link to the map with the flow of a "farm" or a "route", or without a name, of
-// all requests.
+// Link returns a link to the page as it is.
+func (c pageOptions) Link() string { return c.LinkWith("", "") }
+
+// FlowLink returns a link to the page narrowed to a "farm" or a "route", or without a name, with all
+// requests.
 func (c pageOptions) FlowLink(kind, name string) string {
-	if c.IsTable() {
-		c.Layout, c.Sort, c.TablePage = "map", "", ""
-	}
-	c.Farm, c.Route = "", ""
+	c.Farm, c.Route, c.Member, c.Address, c.TablePage = "", "", "", "", ""
 	return c.LinkWith(kind, name)
 }
 
@@ -132,19 +137,7 @@ func (c pageOptions) RefreshesSlowly() bool {
 	return c.RefreshSeconds() != "1" && c.RefreshSeconds() != defaultRefreshSeconds
 }
 
-// matchesRow reports whether r passes the condition filter and the search.
-func (c *pageOptions) matchesRow(r *status.Row) bool {
-	if c.ConditionFilter != "" && r.Condition != c.ConditionFilter {
-		return false
-	}
-	if c.Search == "" {
-		return true
-	}
-	text := strings.ToLower(strings.Join([]string{r.Name, r.Farm, r.Zone, r.Address, string(r.State), r.State.Label()}, " "))
-	for word := range strings.FieldsSeq(strings.ToLower(c.Search)) {
-		if !strings.Contains(text, word) {
-			return false
-		}
-	}
-	return true
+// selects reports whether r is a row of the member whose details are open.
+func (c pageOptions) selects(r *status.Row) bool {
+	return c.Member != "" && r.Name == c.Member && (c.Address == "" || r.Address == c.Address)
 }

@@ -6,6 +6,7 @@ import (
 	"embed"
 	"fmt"
 	"html/template"
+	"net/netip"
 	"net/url"
 	"slices"
 	"strings"
@@ -14,7 +15,6 @@ import (
 
 	"backhand/gossip/finding"
 	"backhand/gossip/text/human"
-	"backhand/gossip/text/tabular"
 	"backhand/status"
 	"backhand/status/internal/cell"
 )
@@ -32,8 +32,8 @@ func parseTemplates() (*template.Template, error) {
 		"bad": isUnplanned, "lasted": cell.DurationText, "place": timelinePath, "fault": finding.Finding.ProblemText, "forHow": cell.FindingAgeText,
 		"headline": cell.ModeSummary, "herd": cell.HerdingClass, "k": cell.RequestsPerBeatText, "stream": chainFunnel, "farm": cell.FarmLabel,
 		"room": spareCapacityText, "charts": farmFiguresCharts, "word": func(state string) string { return status.State(state).Label() }, "ends": cell.ExpiryText,
-		"to": destinationsText, "levels": levelTimelineChart, "bars": utilizationBars, "commands": suggestedCommands, "copies": cell.DescribeCopies,
-		"census": cell.ClusterSummary, "remarks": formatRemarks, "when": cell.TimeText, "capital": cell.Capitalize,
+		"breakable": breakAfterSeparators, "levels": levelTimelineChart, "bars": utilizationBars, "commands": suggestedCommands, "copies": cell.DescribeCopies,
+		"census": cell.ClusterSummary, "when": cell.TimeText, "capital": cell.Capitalize,
 	}).ParseFS(assets, "*.tmpl")
 	if err != nil {
 		return nil, fmt.Errorf("page template: %w", err)
@@ -51,8 +51,14 @@ type cachedView struct {
 	history          *status.History
 	configuredRoutes []status.Route // correspond to status.View.Routes, whose names may be redacted
 
+	sharedNames map[string]bool // see findSharedNames
+
 	mu        sync.Mutex
 	fragments map[fragmentKey]template.HTML
+}
+
+func newCachedView(v status.View, pathPrefix string) *cachedView {
+	return &cachedView{View: v, pathPrefix: pathPrefix, sharedNames: findSharedNames(v.Rows)}
 }
 
 type fragmentKey struct {
@@ -65,8 +71,12 @@ const maxCachedFragments = 64
 // page is the data passed to the templates.
 type page struct {
 	*cachedView
+	status.View // the part of cachedView's that is selected; see narrow
+	selection
+
 	Options     pageOptions
 	Viewer      string
+	IsTunneled  bool // the viewer has asked a loopback address for the page
 	CanExplain  bool
 	Explanation *Explanation // nil unless requested
 
@@ -77,19 +87,16 @@ type page struct {
 func (p page) render(t *template.Template) ([]byte, error) {
 	var b bytes.Buffer
 	p.templates = t
-	if err := t.Execute(&b, p); err != nil {
+	if err := t.Execute(&b, p.narrow()); err != nil {
 		return nil, fmt.Errorf("page: %w", err)
 	}
 	return b.Bytes(), nil
 }
 
 // Fragment renders the named template and caches the escaped result for all viewers with the same
-// options, ignoring the selected member. The template must not call Fragment itself.
+// options. The template must not call Fragment itself.
 func (p page) Fragment(name string) (template.HTML, error) {
-	p.Options.Member = ""
-	p.Options.ExplainURL = ""
-	p.Viewer = ""
-	p.Explanation = nil
+	p.Viewer, p.IsTunneled, p.Explanation = "", false, nil
 	key := fragmentKey{name, p.Options}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -112,25 +119,38 @@ func (p page) IsStale() bool { return p.Snapshot > status.MaxSnapshotAge.Seconds
 
 type link struct{ Text, Href string }
 
-// PeerLinks returns links to the status pages of a few other live agents, fronts first.
+// PeerLinks returns links to the same view at a few other live agents, fronts first. A viewer behind
+// a tunnel cannot follow them, and gets their addresses without an Href.
 func (p page) PeerLinks() (out []link) {
+	rows := p.cachedView.Rows
 	for _, front := range []bool{true, false} {
-		for i := 0; i < len(p.Rows) && len(out) < 4; i++ {
-			r := &p.Rows[i]
+		for i := 0; i < len(rows) && len(out) < 4; i++ {
+			r := &rows[i]
 			if r.Host == nil || r.Self || r.Direct || r.Untrusted || r.Address == "" || front != (r.Farm == "" || r.Host.Dispatched > 0) ||
 				(r.State != status.Up && r.State != status.Down && r.State != status.Draining) {
 				continue
 			}
-			to := url.URL{Scheme: "http", Host: r.Address, Path: p.pathPrefix}
+			to := url.URL{Scheme: "http", Host: r.Address, Path: p.pathPrefix, RawQuery: p.Options.QueryWithout("refresh").Encode()}
 			if host, secure := strings.CutPrefix(r.Address, "https://"); secure {
 				to.Scheme, to.Host = "https", host
 			}
-			if l := (link{tabular.Truncate(r.Name, cell.MaxCellWidth), to.String()}); !slices.Contains(out, l) {
+			l := link{p.HostLabel(r.Name), to.String()}
+			if p.IsTunneled && !isLoopbackHost(to.Host) {
+				l = link{Text: l.Text + " at " + to.Host}
+			}
+			if !slices.Contains(out, l) {
 				out = append(out, l)
 			}
 		}
 	}
 	return out
+}
+
+// isLoopbackHost reports whether the host of a URL is the viewer's own machine.
+func isLoopbackHost(host string) bool {
+	name := (&url.URL{Host: host}).Hostname()
+	addr, err := netip.ParseAddr(name)
+	return name == "localhost" || (err == nil && addr.IsLoopback())
 }
 
 type conditionCount struct {
@@ -164,7 +184,7 @@ func (p page) ConditionCounts() (out []conditionCount) {
 // MatchingRows returns the rows that match the filter and the search.
 func (p page) MatchingRows() (out []*status.Row) {
 	for i := range p.Rows {
-		if p.Options.matchesRow(&p.Rows[i]) {
+		if p.matchesRow(&p.Rows[i]) {
 			out = append(out, &p.Rows[i])
 		}
 	}
@@ -195,6 +215,17 @@ func truncateList[T any](list []T, n int, c pageOptions, name string) truncatedL
 
 // Problems returns the verdict's problems. The first is the banner's.
 func (p page) Problems() []cell.Problem { return cell.GroupProblems(&p.cachedView.View) }
+
+// ListedProblems returns the problems of the selected farms, and those of no farm. If the banner's is
+// another, the list has it too, because the banner does not show its details.
+func (p page) ListedProblems() (listed []cell.Problem) {
+	for i, problem := range p.Problems() {
+		if i == 0 || slices.ContainsFunc(problem.Causes, func(c status.Cause) bool { return c.Farm == "" || p.hasFarm(c.Farm) }) {
+			listed = append(listed, problem)
+		}
+	}
+	return listed
+}
 
 // WarningCount returns the number of findings and warnings that ask for an action.
 func (p page) WarningCount() int {
@@ -249,5 +280,5 @@ func Render(v status.View, query url.Values) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return page{cachedView: &cachedView{View: v, pathPrefix: DefaultPrefix}, Options: parsePageOptions(query), Viewer: v.Viewer}.render(tmpl)
+	return page{cachedView: newCachedView(v, DefaultPrefix), Options: parsePageOptions(query), Viewer: v.Viewer}.render(tmpl)
 }

@@ -8,17 +8,17 @@ const root = document.documentElement;
 let query = new URLSearchParams(location.search); // the page options
 let lastUpdate = Date.now(); // time of the last fresh response
 let lastRequestID = 0, inFlight = 0, failed = false;
-let focusedMember = ""; // the host on the map that last had the focus
+let focusedTile = ""; // the ID of the small tile that last had the focus
 
-const memberOf = (a) => new URLSearchParams(a.getAttribute("href")).get("member");
+const isPaused = () => query.get("refresh") === "0";
 const staleAnimations = () => [$("#old"), $("#verdict")].flatMap((e) => e.getAnimations());
 
 // morph updates old to match fresh. Unchanged nodes keep their focus, selection and scroll offset.
 function morph(old, fresh) {
-  if (old.isEqualNode(fresh) || (old.id === "because" && !fresh.firstChild)) return;
+  if (old.isEqualNode(fresh) || (old.id === "because" && !fresh.firstChild && query.has("url"))) return;
   if (old.nodeType !== Node.ELEMENT_NODE) return void (old.nodeValue = fresh.nodeValue);
   for (const { name, value } of fresh.attributes) if (old.getAttribute(name) !== value) old.setAttribute(name, value);
-  for (const name of old.getAttributeNames()) if (!fresh.hasAttribute(name)) old.removeAttribute(name);
+  for (const name of old.getAttributeNames()) if (!fresh.hasAttribute(name) && !(name === "tabindex" && old.matches("section"))) old.removeAttribute(name);
   const ids = new Set([...fresh.children].map((e) => e.id)), known = new Map();
   for (const e of [...old.children]) if (e.id) ids.has(e.id) ? known.set(e.id, e) : e.remove();
   let at = old.firstChild;
@@ -35,11 +35,21 @@ function morph(old, fresh) {
   }
 }
 
-// setTabStops leaves one Tab stop on the map; the arrow keys reach its other hosts.
+// setTabStops leaves one Tab stop among the small tiles; the arrow keys reach the others.
 function setTabStops(map) {
-  const hosts = $$("a.host:not([inert])", map), first = (focusedMember && hosts.find((a) => memberOf(a) === focusedMember)) || hosts[0];
-  for (const a of hosts) a.tabIndex = a === first ? 0 : -1;
+  const tiles = $$(".small a:not([inert])", map), first = tiles.find((a) => a.id === focusedTile) ?? tiles[0];
+  for (const a of tiles) a.tabIndex = a === first ? 0 : -1;
   return map;
+}
+
+// keepFocus makes a change, and returns the focus to its element or, if that is gone, to its section.
+function keepFocus(change) {
+  const focused = document.activeElement, section = focused?.closest("section[id]")?.id;
+  change();
+  if (focused === document.activeElement) return;
+  const target = focused.isConnected ? focused : document.getElementById(focused.id) ?? document.getElementById(section);
+  if (target?.matches("section:not([tabindex])")) target.tabIndex = -1;
+  target?.focus({ preventScroll: true });
 }
 
 // announce updates the title and the screen reader's live region, but only if their text changes.
@@ -48,13 +58,13 @@ function announce(words, title) {
   if (document.title !== title) document.title = title;
 }
 
-// refresh fetches the page and applies it. extraParams apply to this request only.
-async function refresh(extraParams = {}) {
+// refresh fetches the page and applies it. With the reason "poll", an explanation stays as it is.
+async function refresh(reason) {
   const requestID = ++lastRequestID, began = Date.now();
   let page, map;
   inFlight++;
   try {
-    const q = new URLSearchParams({ ...Object.fromEntries(query), ...extraParams, live: 1 });
+    const q = new URLSearchParams({ ...Object.fromEntries(query), live: reason });
     const response = await fetch("?" + q, { cache: "no-store", signal: AbortSignal.timeout(fetchTimeout) });
     page = new DOMParser().parseFromString(await response.text(), "text/html");
     map = response.ok && $("#map", page);
@@ -65,9 +75,7 @@ async function refresh(extraParams = {}) {
   failed = !map || map.matches(".old");
   if (!map || requestID !== lastRequestID) return;
   const isFresh = !failed && map.dataset.now !== $("#map").dataset.now && Date.now() - began < staleAfter;
-  const focused = document.activeElement;
-  morph($("#map"), setTabStops(map));
-  if (focused !== document.activeElement) focused?.focus({ preventScroll: true }); // its row moved
+  keepFocus(() => morph($("#map"), setTabStops(map)));
   if (!isFresh) return;
   lastUpdate = Date.now();
   for (const a of staleAnimations()) a.currentTime = 0;
@@ -77,26 +85,42 @@ async function refresh(extraParams = {}) {
 // checkStale shows the age of stale data. It uses the wall clock, which also runs during suspend.
 function checkStale() {
   const ms = Date.now() - lastUpdate, s = Math.floor(ms / 1000);
-  if (ms < staleAfter || (document.hidden && !failed)) return; // hidden tabs are throttled
+  if (ms < staleAfter || isPaused() || (document.hidden && !failed)) return; // hidden tabs are throttled
   for (const a of staleAnimations()) a.finish();
   $("#for").textContent = s < 120 ? ` for ${s} s` : ` for ${Math.floor(s / 60)} min`;
   announce("No data. This page may be out of date.", `No data · ${$("#map").dataset.cluster} · backhand`);
 }
 
-async function navigate(to) {
-  const before = query.get("member");
-  query = new URLSearchParams(to);
-  history.replaceState(null, "", location.pathname + (String(query) && "?" + query));
-  await refresh();
-  if (query.get("member") === before) return;
-  ($("#one h2") ?? $$("a.host, tbody a").find((a) => memberOf(a) === before))?.focus();
+// show displays the view that the address names.
+async function show() {
+  const before = query, host = $("a.host[aria-current], tr[aria-current] a");
+  query = new URLSearchParams(location.search);
+  if (before.get("refresh") === "0") lastUpdate = Date.now();
+  await refresh("view");
+  const differs = (name) => query.get(name) !== before.get(name);
+  for (const field of $$("[name=find]:not([type=hidden]), [name=url]:not([type=hidden])")) {
+    if (field !== document.activeElement && differs(field.name)) field.value = query.get(field.name) ?? "";
+  }
+  if (differs("route") || differs("farm")) $("#top").scrollIntoView({ block: "nearest" });
+  else if (differs("member") || differs("at")) ($("#one h2") ?? host)?.focus();
 }
+
+// navigate goes to another view. Unless it replaces this one, Back returns here.
+function navigate(to, replaces) {
+  const search = String(new URLSearchParams(to));
+  history[replaces || search === String(query) ? "replaceState" : "pushState"](null, "", location.pathname + (search && "?" + search));
+  return show();
+}
+
+const fieldsOf = (form) => [...new FormData(form)].filter(([, value]) => value);
+
+addEventListener("popstate", () => String(new URLSearchParams(location.search)) !== String(query) && show());
 
 addEventListener("click", (e) => {
   const link = e.target.closest('a[href^="?"]');
   if (link && !(e.ctrlKey || e.metaKey || e.shiftKey || e.altKey)) {
     e.preventDefault();
-    navigate(link.search).then(() => link.hash === "#flow" && $("#flow")?.scrollIntoView({ block: "nearest" }));
+    navigate(link.search);
   } else if (e.target.matches(".command button")) {
     getSelection().selectAllChildren(e.target.previousElementSibling);
     // navigator.clipboard is unavailable without TLS.
@@ -105,12 +129,12 @@ addEventListener("click", (e) => {
 });
 
 addEventListener("input", (e) => {
-  if (e.target.name === "find") navigate([...new FormData(e.target.form)].filter(([, value]) => value));
+  if (e.target.name === "find") navigate(fieldsOf(e.target.form), query.has("find"));
 });
 
 addEventListener("submit", (e) => {
   e.preventDefault();
-  if (e.target.id === "explain") refresh({ url: e.target.url.value });
+  if (e.target.id === "explain") navigate(fieldsOf(e.target));
 });
 
 addEventListener("keydown", (e) => {
@@ -125,7 +149,7 @@ addEventListener("keydown", (e) => {
     if (along > 4 && distance < least) [best, least] = [a, distance];
   }
   if (!best) return;
-  focusedMember = memberOf(best);
+  focusedTile = best.id;
   setTabStops(document);
   best.focus();
 });
@@ -138,10 +162,9 @@ addEventListener("pointermove", (e) => {
 });
 
 function poll() {
-  if (!inFlight && query.get("refresh") !== "0") refresh();
+  if (!inFlight && !isPaused()) refresh("poll");
 }
 
-query.delete("url");
 root.classList.add("js");
 setTabStops(document);
 document.addEventListener("visibilitychange", poll);

@@ -2,6 +2,7 @@ package page
 
 import (
 	"slices"
+	"time"
 
 	"backhand/status"
 )
@@ -9,41 +10,40 @@ import (
 // routeSelection is the route that the viewer has selected, and the members that it uses.
 type routeSelection struct {
 	status.RouteView
-	Requests uint64 // that the shares are based on
-	IsRecent bool   // they are the requests of the last 10 s, and not all of the present chain
+	requests int           // that the shares are based on
+	over     time.Duration // the time that those cover
 	shares   map[string]float64
 }
 
-// SelectedRoute returns the selected route, or nil.
-func (p page) SelectedRoute() *routeSelection {
+// findRoute returns the route that the options select, or nil. p.View must not be narrowed yet.
+func (p page) findRoute() *routeSelection {
 	i := slices.IndexFunc(p.Routes, func(r status.RouteView) bool { return r.Name == p.Options.Route && r.Farm != "" })
 	if i < 0 {
 		return nil
 	}
 	s := &routeSelection{RouteView: p.Routes[i]}
-	s.shares, s.Requests, s.IsRecent = p.history.RouteShares(p.configuredRoutes[i].Name)
-	return s
-}
-
-// leadsTo reports whether the route sends requests to the farm.
-func (s *routeSelection) leadsTo(farm string) bool {
-	isSplitTo := false
-	if s.Split != nil {
-		_, isSplitTo = s.Split.Shares[farm]
+	var rows []*status.Row
+	for j, farms := 0, farmsOf(s.RouteView); j < len(p.Rows); j++ {
+		if slices.Contains(farms, p.Rows[j].Farm) {
+			rows = append(rows, &p.Rows[j])
+		}
 	}
-	return isSplitTo || farm == s.Farm
+	if p.history != nil {
+		s.shares, s.requests, s.over = p.history.RouteShares(p.configuredRoutes[i].Name, p.findShareLimit(rows))
+	}
+	return s
 }
 
 // shareOf returns the share of the route's requests that went to the member r, which is one of the
 // rows of its farms. Requests are counted by name, so rows with one name divide its share.
 func (s *routeSelection) shareOf(r *status.Row, rows []*status.Row) float64 {
 	share := s.shares[r.Name]
-	if share == 0 {
+	if share == 0 || r.Condition == status.Lost {
 		return 0
 	}
 	var sentToName uint64
 	for _, other := range rows {
-		if other.Name == r.Name {
+		if other.Name == r.Name && other.Farm != "" {
 			sentToName += other.Chosen
 		}
 	}
@@ -51,9 +51,4 @@ func (s *routeSelection) shareOf(r *status.Row, rows []*status.Row) float64 {
 		return share
 	}
 	return share * float64(r.Chosen) / float64(sentToName)
-}
-
-// SelectableRoutes returns the routes that lead to a farm, as far as the list of routes shows them.
-func (p page) SelectableRoutes() []status.RouteView {
-	return slices.DeleteFunc(p.VisibleRoutes().List, func(r status.RouteView) bool { return r.Farm == "" })
 }

@@ -10,8 +10,9 @@ import (
 
 // FarmLabel names a farm by its sites, if it has any.
 func (p page) FarmLabel(farm string) string {
-	if i := slices.IndexFunc(p.AllFarms, func(f status.FarmFigures) bool { return f.Name == farm }); i >= 0 {
-		return cmp.Or(p.AllFarms[i].Label, farm)
+	all := p.cachedView.AllFarms
+	if i := slices.IndexFunc(all, func(f status.FarmFigures) bool { return f.Name == farm }); i >= 0 {
+		return cmp.Or(all[i].Label, farm)
 	}
 	return farm
 }

@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"fmt"
 	"html/template"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"backhand/gossip/text/human"
 	"backhand/gossip/text/tabular"
@@ -136,6 +136,7 @@ type columnHeader struct {
 type tableRow struct {
 	Row              *status.Row // not embedded, because templates resolve promoted fields slowly
 	Href, StateLabel string
+	IsSelected       bool
 	Reason           string
 	Cells            []string // the cells after name and state
 }
@@ -171,7 +172,7 @@ func (p page) Table() (t htmlTable) {
 	rows, t.Pages = p.Options.paginate(rows)
 	to := p.Options.memberLinkPrefix()
 	for _, r := range rows {
-		l := tableRow{Row: r, Href: to + url.QueryEscape(r.Name), StateLabel: cell.StateLabel(*r), Reason: cell.ReasonCell(*r), Cells: make([]string, 0, len(columns))}
+		l := tableRow{Row: r, Href: p.linkTo(r, to), IsSelected: p.Options.selects(r), StateLabel: cell.StateLabel(*r), Reason: cell.ReasonCell(*r), Cells: make([]string, 0, len(columns))}
 		for _, c := range columns[2:] {
 			l.Cells = append(l.Cells, cell.OrMissing(c.text(*r)))
 		}
@@ -217,10 +218,19 @@ func (c pageOptions) paginate(rows []*status.Row) (_ []*status.Row, pages []link
 
 type memberDetails struct {
 	status.Row
-	StateLabel string
-	Reason     string
-	LoadCharts []chart
-	Attributes [][3]string // title, value and explanation
+	StateLabel     string
+	Reason         string
+	LoadCharts     []chart
+	Attributes     [][3]string // title, value and explanation
+	MoreAttributes int
+}
+
+// mainAttributes has the keys of the attributes that the details show unasked.
+var mainAttributes = []string{"busy", "requests", "errors", "p50", "p99", "memory", "address"}
+
+// TimeAxis returns the times at both ends of a chart that covers so many seconds.
+func (p page) TimeAxis(seconds int) [2]string {
+	return [2]string{cell.FormatTimeOfDay(p.Now.Add(-time.Duration(seconds)*time.Second), p.Now), cell.FormatTimeOfDay(p.Now, p.Now)}
 }
 
 // Details returns the details of the selected member, one entry per farm that it serves.
@@ -228,7 +238,7 @@ func (p page) Details() truncatedList[memberDetails] {
 	var all []memberDetails
 	help := attributeHelp(&p.cachedView.View)
 	for i := range p.Rows {
-		if p.Rows[i].Name != p.Options.Member {
+		if !p.Options.selects(&p.Rows[i]) {
 			continue
 		}
 		d := memberDetails{Row: p.Rows[i], StateLabel: cell.StateLabel(p.Rows[i]), Reason: cell.ReasonCell(p.Rows[i])}
@@ -236,8 +246,12 @@ func (p page) Details() truncatedList[memberDetails] {
 			d.LoadCharts = loadCharts(p.history.LoadPoints(d.ID), h.CPUs)
 		}
 		for _, f := range memberAttributes(&p.cachedView.View)[2:] {
-			if text := cell.OrMissing(f.text(d.Row)); text != tabular.Missing {
+			switch text := cell.OrMissing(f.text(d.Row)); {
+			case text == tabular.Missing:
+			case p.Options.ExpandedList == "values" || slices.Contains(mainAttributes, f.key):
 				d.Attributes = append(d.Attributes, [3]string{f.title, text, help[f.key]})
+			default:
+				d.MoreAttributes++
 			}
 		}
 		all = append(all, d)

@@ -45,7 +45,7 @@ func ownHostSummary(v status.View) string {
 	return ""
 }
 
-func siteTable(v *status.View) tabular.Table {
+func siteTable(lines []cell.SiteLine) tabular.Table {
 	g := tabular.Table{Columns: []tabular.Column{
 		{Title: "SITE"},
 		{Title: "STATE"},
@@ -56,7 +56,7 @@ func siteTable(v *status.View) tabular.Table {
 		{Title: "FARM", DropPriority: tabular.OptionalColumn},
 		{Title: "REASON", IsSentence: true},
 	}}
-	for _, l := range cell.SiteLines(v) {
+	for _, l := range lines {
 		g.AddRow(l.Name, l.State, l.LastPage, l.Certificate, l.Copies, cell.OrMissing(l.Version), l.Farm, l.Why)
 	}
 	return g
@@ -76,7 +76,7 @@ func forwardDownText(v status.FarmView) string {
 	return cell.OrMissing(v.Forwards.Down)
 }
 
-func farmTable(v *status.View) tabular.Table {
+func farmTable(farms []status.FarmView) tabular.Table {
 	g := tabular.Table{Columns: []tabular.Column{
 		{Title: "FARM"},
 		{Title: "STATE"},
@@ -85,7 +85,7 @@ func farmTable(v *status.View) tabular.Table {
 		{Title: "FORWARD IF DOWN", DropPriority: 2},
 		{Title: "REASON", IsSentence: true},
 	}}
-	for _, f := range v.Farms {
+	for _, f := range farms {
 		g.AddRow(f.Name, string(f.State), strconv.Itoa(f.Candidates)+" of "+strconv.Itoa(f.Members),
 			forwardOffText(f), forwardDownText(f), f.Why)
 	}

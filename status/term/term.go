@@ -38,6 +38,9 @@ func memberColumns(v *status.View) []memberColumn {
 	current := func(format func(*status.Host) string) func(status.Row) string {
 		return func(r status.Row) string { return cell.CurrentCell(r, format) }
 	}
+	fixed := func(title, help string, format func(status.Row) string) memberColumn {
+		return memberColumn{tabular.Column{Title: title, AlignRight: true, IsFixed: true, Help: help}, format}
+	}
 	key := cell.KeyCell
 	if v.Keys == nil {
 		key = func(status.Row) string { return "" }
@@ -46,19 +49,19 @@ func memberColumns(v *status.View) []memberColumn {
 		text("FARM", 0, "", func(r status.Row) string { return cell.OrMissing(r.Farm) }),
 		text("STATE", 0, "", stateCell),
 		number("LOAD", 1, cell.HelpLoad, current(cell.LoadText)),
-		number("CPU", 1, cell.HelpUsed, current(cell.CPUText)),
-		number("MEM", 2, cell.HelpUsed, current(cell.MemoryText)),
-		number("AGE", 2, cell.HelpAge, cell.AgeCell),
+		number("CPU", 2, cell.HelpUsed, current(cell.CPUText)),
+		number("MEM", 6, cell.HelpUsed, current(cell.MemoryText)),
+		number("AGE", tabular.DetailColumn, cell.HelpAge, cell.AgeCell),
 		text("VERSION", 1, "", func(r status.Row) string { return cell.OrMissing(cell.VersionLabel(r)) }),
-		text("CANDIDATE", 9, cell.HelpCandidate, cell.CandidateCell),
+		text("CANDIDATE", tabular.DetailColumn, cell.HelpCandidate, cell.CandidateCell),
 		text("KEY", tabular.DetailColumn, "the cluster key that it encrypts with", key),
 		text("ADDRESS", tabular.OptionalColumn, "", func(r status.Row) string { return cell.OrMissing(r.Address) }),
-		number("BUSY", 8, cell.HelpBusy, cell.UtilizationCell),
+		fixed("BUSY", cell.HelpBusy, cell.UtilizationCell),
 		number("REQ/S", 3, cell.TrafficHelp(v), requestRateCell),
 		number("ERR/S", 5, cell.TrafficHelp(v), func(r status.Row) string { return rateCell(r, r.Errors) }),
-		number("IN FLIGHT", 1, cell.TrafficHelp(v), cell.InFlightCell),
-		number("P50", 7, cell.LatencyHelp(v), func(r status.Row) string { return status.FormatLatency(r.P50) }),
-		number("P99", 6, cell.LatencyHelp(v), func(r status.Row) string { return status.FormatLatency(r.P99) }),
+		number("IN FLIGHT", 7, cell.TrafficHelp(v), cell.InFlightCell),
+		fixed("P50", cell.LatencyHelp(v), func(r status.Row) string { return status.FormatLatency(r.P50) }),
+		number("P99", 8, cell.LatencyHelp(v), func(r status.Row) string { return status.FormatLatency(r.P99) }),
 		number("FROM HERE", tabular.DetailColumn+2, "requests in flight from "+v.Agent.Name, cell.OutstandingCell),
 		number("SHARE", tabular.DetailColumn, cell.SentHelp(v), cell.RequestsCell),
 		number("MEAN TIME (SERVED)", tabular.DetailColumn+3, cell.HelpServeTime, cell.ServeTimeCell),
@@ -74,79 +77,126 @@ func memberColumns(v *status.View) []memberColumn {
 	}
 }
 
-// WriteTable writes the view as tables for a terminal of the given width; 0 means unlimited. Empty
-// columns are left out, as are host details up to a width of 100, and the least important columns
-// are dropped to fit. The view may come from an agent of any version, so all text is sanitized
-// again to keep control sequences out of the terminal. A single host begins with its sites, and
-// has the other tables only if the width is unlimited.
+// WriteTable writes the view for a terminal of the given width. It is a summary, without the columns
+// that are empty or do not fit. With a width of 0, it has everything and a legend. The view may come
+// from an agent of any version, so all text is sanitized again to keep control sequences out of the
+// terminal. A single host begins with its sites, and its summary has no other table.
 func WriteTable(v status.View, w io.Writer, width int) error {
 	b := bufio.NewWriter(w)
-	line := func(format string, args ...any) {
-		tabular.WriteWrapped(b, human.Printable(fmt.Sprintf(format, args...)), width)
-	}
 	writeVerdict(&v, b, width)
-	if cell.IsSingleHost(&v) {
-		sites := siteTable(&v)
-		sites.Write(b, width)
+	switch {
+	case width <= 0:
+		writeEverything(&v, b)
+	case cell.IsSingleHost(&v):
+		writeHostSummary(&v, b, width)
+	default:
+		writeClusterSummary(&v, b, width)
+	}
+	return b.Flush()
+}
+
+func writeLine(b *bufio.Writer, width int, format string, args ...any) {
+	tabular.WriteWrapped(b, human.Printable(fmt.Sprintf(format, args...)), width)
+}
+
+// writeTable writes a table after an empty line, unless it has no rows.
+func writeTable(b *bufio.Writer, g tabular.Table, width int) []tabular.PlacedColumn {
+	if len(g.Rows) == 0 {
+		return nil
+	}
+	fmt.Fprintln(b)
+	return g.Write(b, width)
+}
+
+// writeOmitted says how many lines a table has left out, if any.
+func writeOmitted(b *bufio.Writer, width, n int, noun string) {
+	if n > 0 {
+		writeLine(b, width, "and %s without a problem", human.Plural(n, "more "+noun))
+	}
+}
+
+func writeHostSummary(v *status.View, b *bufio.Writer, width int) {
+	lines, omitted := pick(cell.SiteLines(v), maxCalmSites, func(l cell.SiteLine) bool { return l.Condition != status.Well })
+	sites := siteTable(lines)
+	sites.Write(b, width)
+	writeOmitted(b, width, omitted, "site")
+	fmt.Fprintln(b)
+	writeNotices(v, b, width)
+	if summary := ownHostSummary(*v); summary != "" {
+		writeLine(b, width, "host: %s", summary)
+	}
+	writeLine(b, width, "backhand %s on %s, up for %s; --wide adds members, routes, keys and beats", v.Agent.Version, v.Agent.Name,
+		status.FormatSeconds(v.Agent.Uptime))
+}
+
+func writeClusterSummary(v *status.View, b *bufio.Writer, width int) {
+	writeLine(b, width, "%s as seen by %s: %s", v.Cluster, v.Agent.Name, cell.ClusterSummary(*v))
+	writeNotices(v, b, width)
+	if k := v.Keys; k != nil && k.Unsealed+k.Other+k.Lacking > 0 {
+		writeKeys(k, b, width)
+	}
+	rows, omitted := summarizeRows(v.Rows)
+	writeTable(b, memberTable(v, rows), width)
+	writeOmitted(b, width, omitted, "host")
+	writeUnlisted(v, b, width)
+	farms, omitted := summarizeFarms(v)
+	writeTable(b, trafficTable(farms), width)
+	writeOmitted(b, width, omitted, "farm")
+	writeTable(b, farmTable(slices.DeleteFunc(slices.Clone(v.Farms), func(f status.FarmView) bool { return f.State == status.Up })), width)
+	fmt.Fprintln(b)
+	writeLine(b, width, "backhand %s, up for %s; --wide adds routes, keys, beats and a legend", v.Agent.Version,
+		status.FormatSeconds(v.Agent.Uptime))
+}
+
+func writeEverything(v *status.View, b *bufio.Writer) {
+	if cell.IsSingleHost(v) {
+		sites := siteTable(cell.SiteLines(v))
+		sites.Write(b, 0)
 		fmt.Fprintln(b)
 	}
-	if cell.IsSingleHost(&v) && width > 0 {
-		v.Certificates = slices.DeleteFunc(slices.Clone(v.Certificates), func(c status.Certificate) bool { return c.Error == "" })
-		writeNotices(&v, b, width)
-		if summary := ownHostSummary(v); summary != "" {
-			line("host: %s", summary)
-		}
-		line("backhand %s on %s, up for %s; --wide adds members, routes, keys and beats", v.Agent.Version, v.Agent.Name,
-			status.FormatSeconds(v.Agent.Uptime))
-		return b.Flush()
-	}
-	line("%s as seen by %s: %s", v.Cluster, v.Agent.Name, cell.ClusterSummary(v))
-	line("backhand %s, up for %s, %s requests, %s beats sent, %s received%s", v.Agent.Version, status.FormatSeconds(v.Agent.Uptime),
+	writeLine(b, 0, "%s as seen by %s: %s", v.Cluster, v.Agent.Name, cell.ClusterSummary(*v))
+	writeLine(b, 0, "backhand %s, up for %s, %s requests, %s beats sent, %s received%s", v.Agent.Version, status.FormatSeconds(v.Agent.Uptime),
 		human.Count(v.Requests), human.Count(v.Beats.Sent), human.Count(v.Beats.Received), rejectedText(v.Beats))
-	writeNotices(&v, b, width)
+	writeNotices(v, b, 0)
 	if v.Keys != nil {
-		line("keys: %s", cell.ModeSummary(v.Keys))
-		for _, s := range v.Keys.Summary {
-			line("keys: %s", s)
-		}
+		writeKeys(v.Keys, b, 0)
 	}
-	var shown []tabular.PlacedColumn
-	table := func(g tabular.Table) {
-		if len(g.Rows) > 0 {
-			fmt.Fprintln(b)
-			shown = append(shown, g.Write(b, width)...)
-		}
+	shown := writeTable(b, memberTable(v, v.Rows), 0)
+	writeUnlisted(v, b, 0)
+	shown = slices.Concat(shown, writeTable(b, trafficTable(v.AllFarms), 0), writeTable(b, farmTable(v.Farms), 0))
+	if v.MoreFarms > 0 {
+		writeLine(b, 0, "%s more farms are not shown.", human.Count(uint64(v.MoreFarms)))
 	}
-	table(memberTable(&v))
+	writeLegend(b, append(shown, writeTable(b, routeTable(v), 0)...))
+}
+
+func writeKeys(k *status.KeyView, b *bufio.Writer, width int) {
+	for _, s := range append([]string{cell.ModeSummary(k)}, k.Summary...) {
+		writeLine(b, width, "keys: %s", s)
+	}
+}
+
+// writeUnlisted says which members the view itself lacks.
+func writeUnlisted(v *status.View, b *bufio.Writer, width int) {
 	if len(v.Rows) == 0 {
 		fmt.Fprintln(b)
-		line("No members yet.")
+		writeLine(b, width, "No members yet.")
 	}
 	if v.Unlisted > 0 {
-		line("%s more nodes are not listed because no chain on this agent uses them.", human.Count(uint64(v.Unlisted)))
+		writeLine(b, width, "%s more nodes are not listed because no chain on this agent uses them.", human.Count(uint64(v.Unlisted)))
 	}
 	if v.Omitted > 0 {
-		line("%s more rows are not shown.", human.Count(uint64(v.Omitted)))
+		writeLine(b, width, "%s more rows are not shown.", human.Count(uint64(v.Omitted)))
 	}
-	table(trafficTable(&v))
-	table(farmTable(&v))
-	if v.MoreFarms > 0 {
-		line("%s more farms are not shown.", human.Count(uint64(v.MoreFarms)))
-	}
-	table(routeTable(&v))
-	writeLegend(b, shown, width)
-	return b.Flush()
 }
 
 // writeNotices writes the lines between the summary and the tables.
 func writeNotices(v *status.View, b *bufio.Writer, width int) {
-	line := func(format string, args ...any) {
-		tabular.WriteWrapped(b, human.Printable(fmt.Sprintf(format, args...)), width)
-	}
+	line := func(format string, args ...any) { writeLine(b, width, format, args...) }
 	for _, a := range v.SharedAddresses {
 		line("shared address: %s", cell.HolderText(a))
 	}
-	for _, text := range cell.DescribeDNSAddresses(v.DNSAddresses) {
+	for _, text := range summarizeDNS(v, width) {
 		line("dns: %s", text)
 	}
 	if v.Bans > 0 {
@@ -164,12 +214,8 @@ func writeNotices(v *status.View, b *bufio.Writer, width int) {
 	for _, f := range v.Outlook {
 		writeFinding(b, "notice", f, "", width)
 	}
-	certificates := cell.UrgentCertificates(v)
-	for _, c := range certificates[:min(len(certificates), cell.MaxCertificates)] {
-		line("certificate: %s", terminalLine(c, v.Now))
-	}
-	if omitted := len(certificates) - cell.MaxCertificates; omitted > 0 {
-		line("%s more certificates are listed by --json.", human.Count(uint64(omitted)))
+	for _, text := range summarizeCertificates(v, width) {
+		line("certificate: %s", text)
 	}
 	for _, w := range v.Warnings {
 		line("warning: %s", w)
@@ -191,16 +237,16 @@ func writeFinding(b *bufio.Writer, label string, f finding.Finding, age string, 
 	tabular.WriteWrapped(b, tabular.ContinuationIndent+human.Printable(f.Remedy), width)
 }
 
-func memberTable(v *status.View) tabular.Table {
+func memberTable(v *status.View, rows []status.Row) tabular.Table {
 	columns := memberColumns(v)
 	g := tabular.Table{Columns: []tabular.Column{{Title: "HOSTNAME"}}}
 	for _, c := range columns {
 		g.Columns = append(g.Columns, c.Column)
 	}
-	for i, name := range distinctNames(v.Rows) {
+	for i, name := range distinctNames(rows) {
 		cells := []string{name}
 		for _, c := range columns {
-			cells = append(cells, c.cell(v.Rows[i]))
+			cells = append(cells, c.cell(rows[i]))
 		}
 		g.AddRow(cells...)
 	}
@@ -314,18 +360,18 @@ func writeVerdict(v *status.View, b *bufio.Writer, width int) {
 }
 
 // trafficTable shows the client traffic of each farm.
-func trafficTable(v *status.View) tabular.Table {
+func trafficTable(farms []status.FarmFigures) tabular.Table {
 	g := tabular.Table{Columns: []tabular.Column{
 		{Title: "TRAFFIC TO", Help: "client requests to a farm in the last 10 s, at all fronts"},
 		{Title: "REQUESTS/S", AlignRight: true, DropPriority: 2},
 		{Title: "ERRORS/S", AlignRight: true},
-		{Title: "P50", AlignRight: true, DropPriority: 5},
+		{Title: "P50", AlignRight: true},
 		{Title: "P99", AlignRight: true, DropPriority: 3},
 		{Title: "AVAILABLE", AlignRight: true, DropPriority: 1},
-		{Title: "BUSY", AlignRight: true, DropPriority: 6},
+		{Title: "BUSY", AlignRight: true},
 		{Title: "SPARE", AlignRight: true, DropPriority: 4, Help: helpSpare},
 	}}
-	for _, f := range v.AllFarms {
+	for _, f := range farms {
 		busy, spare := tabular.Missing, tabular.Missing
 		if f.Busy != nil {
 			busy = status.FormatPercent(*f.Busy)
@@ -355,7 +401,7 @@ func WriteWatch(v status.View, w io.Writer, width, height int) error {
 	for _, f := range v.Findings {
 		writeFinding(b, "finding", f, "", width)
 	}
-	for _, g := range []tabular.Table{trafficTable(&v), timelineTable(&v, width)} {
+	for _, g := range []tabular.Table{trafficTable(v.AllFarms), timelineTable(&v, width)} {
 		if len(g.Rows) > 0 {
 			fmt.Fprintln(b)
 			g.Write(b, width)
@@ -418,7 +464,7 @@ func EventLine(e status.Event, now time.Time) string {
 }
 
 // writeLegend explains the columns that have help.
-func writeLegend(b *bufio.Writer, columns []tabular.PlacedColumn, width int) {
+func writeLegend(b *bufio.Writer, columns []tabular.PlacedColumn) {
 	var legend []cell.LegendEntry
 	for _, c := range columns {
 		legend = cell.AddToLegend(legend, c.Title, c.Help)
@@ -427,6 +473,6 @@ func writeLegend(b *bufio.Writer, columns []tabular.PlacedColumn, width int) {
 		fmt.Fprintln(b)
 	}
 	for _, e := range legend {
-		tabular.WriteWrapped(b, human.Printable(e.Titles+": "+e.Help), width)
+		writeLine(b, 0, "%s: %s", e.Titles, e.Help)
 	}
 }

@@ -14,6 +14,8 @@ type Column struct {
 	AlignRight bool
 	// If a table is too wide, the columns with the highest DropPriority go first. 0 is never dropped.
 	DropPriority int
+	// IsFixed keeps a column that has no value.
+	IsFixed bool
 	// IsSentence marks a last column whose cells move below their rows if they do not fit.
 	IsSentence bool
 	// MinWidth, if it is not 0, lets a table that is too wide cut the cells to that many columns.
@@ -87,7 +89,7 @@ func (g *Table) layOut(width int) (columns []PlacedColumn) {
 	const unlimited = 1 << 30
 	for i, c := range g.Columns {
 		hasValue := slices.ContainsFunc(g.Rows, func(row []string) bool { return !isEmptyCell(row[i]) })
-		if i == 0 || (hasValue && (c.DropPriority < DetailColumn || width <= 0 || width > compactWidth)) {
+		if i == 0 || c.IsFixed || (hasValue && (c.DropPriority < DetailColumn || width <= 0 || width > compactWidth)) {
 			columns = append(columns, PlacedColumn{c, i, g.widestCell(i, unlimited)})
 		}
 	}

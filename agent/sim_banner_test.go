@@ -1,0 +1,220 @@
+//go:build long
+
+package agent
+
+import (
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"net/netip"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"backhand/gossip/gossiptest/lab"
+	"backhand/status"
+)
+
+// bannerSite is a site with steady visitors, whose results are known.
+type bannerSite struct {
+	*simSite
+	mu     sync.Mutex
+	visits []*bannerVisit
+}
+
+type bannerVisit struct {
+	began, ended time.Time // ended is zero while it waits
+	ok           bool
+}
+
+// An outageKind is a fault that begins and ends at once.
+type outageKind struct {
+	name       string
+	begin, end func(*bannerSite)
+	isShared   bool
+	hangs      bool
+}
+
+func listOutageKinds() []outageKind {
+	last := func(s *bannerSite) *simHost { return s.members[len(s.members)-1] }
+	shared := func(name string, r release) outageKind {
+		return outageKind{
+			name, func(s *bannerSite) { s.setOutage(r) }, func(s *bannerSite) { s.setOutage("") }, true, r == hangingPages,
+		}
+	}
+	return []outageKind{
+		{name: "web server stops", begin: func(s *bannerSite) { last(s).app.server.Close() }, end: func(s *bannerSite) { last(s).app.listen() }},
+		{name: "one application fails", begin: func(s *bannerSite) { last(s).app.set(brokenPages) }, end: func(s *bannerSite) { last(s).app.set(goodRelease) }},
+		{name: "host dies", begin: func(s *bannerSite) { last(s).crash() }, end: func(s *bannerSite) { last(s).reboot() }},
+		shared("database stops", brokenPages), shared("checks fail too", deadRelease), shared("database is locked", hangingPages),
+		shared("maintenance", inMaintenance),
+		{name: "database stops after a crawl", isShared: true, end: func(s *bannerSite) { s.setOutage("") }, begin: func(s *bannerSite) {
+			s.crawl(30 * time.Second)
+			s.setOutage(brokenPages)
+		}},
+	}
+}
+
+// startVisits sends so many pages per second, from many addresses.
+func (s *bannerSite) startVisits(rate float64) {
+	var clients []*simClient
+	for n := range byte(50) {
+		client := s.newClientOn(s.network.Boot(netip.AddrFrom4([4]byte{40, n, 0, 1})))
+		client.Timeout, clients = 15*time.Second, append(clients, client)
+	}
+	random, paths := rand.New(rand.NewPCG(1, 2)), []string{"/", "/about", "/shop/a", "/blog/b"}
+	turn, fronts := 0, s.entrances()
+	s.repeat(time.Duration(float64(time.Second)/rate), func() {
+		turn++
+		v, client, front := &bannerVisit{began: time.Now()}, pickOne(random, clients...), fronts[turn%len(fronts)]
+		req, _ := http.NewRequestWithContext(s.ctx, http.MethodGet, fmt.Sprint("http://", front.addr, pickOne(random, paths...), "?html&wait=50ms"), nil)
+		req.Host, req.Close, req.Header["Accept"] = "www.example", true, []string{browserAccept}
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.visits = append(s.visits, v)
+		s.tasks.Go(func() {
+			res, err := client.Do(req)
+			if err == nil {
+				_, _ = io.Copy(io.Discard, res.Body)
+				res.Body.Close()
+			}
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			v.ended, v.ok = time.Now(), err == nil && res.StatusCode == http.StatusOK
+		})
+	})
+}
+
+// crawl overloads the site for a while, and returns when the backlog is gone.
+func (s *bannerSite) crawl(period time.Duration) {
+	var requests sync.WaitGroup
+	client := s.newVisitor(9)
+	page := visits{line: "GET /search?work=400ms"}
+	client.Timeout = 5 * time.Second
+	for end := time.Now().Add(period); time.Now().Before(end); time.Sleep(time.Second / time.Duration(10*len(s.members))) {
+		requests.Go(func() { page.send(client, s.fronts[0]) })
+	}
+	if s.fronts[0].findings("overload") == "" {
+		s.errorf("the crawl is no overload")
+	}
+	requests.Wait()
+}
+
+// countVisits returns the results of the visits that began lately. In a hang, waiting for a second is
+// as bad as an error.
+func (s *bannerSite) countVisits(period time.Duration, hangs bool) (good, bad int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, v := range s.visits {
+		switch {
+		case time.Since(v.began) > period:
+		case v.ok:
+			good++
+		case !v.ended.IsZero(), hangs && time.Since(v.began) > time.Second:
+			bad++
+		}
+	}
+	return good, bad
+}
+
+// bannerOf returns the sentences of the banner, and of the other problems that last.
+func bannerOf(v status.View) string {
+	sentences := []string{v.Verdict.Text}
+	for _, c := range v.Verdict.Causes {
+		if c.Until.IsZero() && c.Finding == "" {
+			sentences = append(sentences, c.Text, c.What, c.Explanation, c.Remedy)
+		}
+	}
+	return strings.Join(slices.Compact(slices.DeleteFunc(sentences, func(s string) bool { return s == "" })), ". ")
+}
+
+var (
+	claimsService = regexp.MustCompile(`[Vv]isitors are served|succeed`)
+	claimsFailure = regexp.MustCompile(`are affected|(is|are) (failing|hanging|waiting|down|slow|unavailable|unreachable|silent|available)|maintenance|unclear`)
+	claimsPart    = regexp.MustCompile(`Only |some work again|unclear|www\d is failing`)
+	claimsAll     = regexp.MustCompile(`(All|Most) (requests|hosts)|(example|web) is down`)
+	claimsLoad    = regexp.MustCompile(`overload|add (a )?server|is near capacity`)
+)
+
+// findFalseClaim returns the part of the banner that the fault and the visits contradict, or "".
+func (s *bannerSite) findFalseClaim(banner string, kind outageKind, isOn bool) string {
+	good, bad := s.countVisits(3*time.Second, kind.hangs)
+	wrong := []*regexp.Regexp{claimsLoad}
+	if bad > 1 && bad > good/10 {
+		wrong = append(wrong, claimsService)
+	}
+	switch isShared := kind.isShared || len(s.members) == 1; {
+	case !isOn && bad == 0:
+		wrong = append(wrong, claimsFailure)
+		if kind.name == "web server stops" {
+			wrong = append(wrong, claimsPart)
+		}
+	case isOn && isShared && len(s.members) > 1:
+		wrong = append(wrong, claimsPart)
+	case isOn && !isShared:
+		wrong = append(wrong, claimsAll)
+	}
+	for _, claim := range wrong {
+		if text := claim.FindString(banner); text != "" {
+			return text
+		}
+	}
+	return ""
+}
+
+// TestBannerIsTrue reads the banner each second, through the beginning and the end of an outage.
+// After the first three seconds of a change, it must not contradict what the visitors get.
+//
+//ci:slow
+func TestBannerIsTrue(t *testing.T) {
+	lab.Long(t)
+	for name, layout := range map[string]siteLayout{
+		"fronts":    {fronts: 2, members: 3, check: true},
+		"identical": {identical: true, members: 3, check: true},
+		"no check":  {fronts: 1, members: 2},
+		"single":    {identical: true, members: 1, check: true},
+	} {
+		for _, kind := range listOutageKinds() {
+			for _, rate := range []float64{6, 30} {
+				if layout.members == 1 && !kind.isShared && kind.name != "web server stops" {
+					continue
+				}
+				t.Run(fmt.Sprint(name, "/", kind.name, "/", rate), func(t *testing.T) {
+					t.Parallel()
+					simulate(t, 1, func(c *simCluster) {
+						s := &bannerSite{simSite: c.startSite(layout)}
+						for _, h := range s.members {
+							h.reload(h.settings + quietPages)
+						}
+						s.startVisits(rate)
+						time.Sleep(50*time.Second + rand.N(time.Second))
+						kind.begin(s)
+						s.watchBanner(kind, true, 30)
+						kind.end(s)
+						s.watchBanner(kind, false, 45)
+					})
+				})
+			}
+		}
+	}
+}
+
+func (s *bannerSite) watchBanner(kind outageKind, isOn bool, seconds int) {
+	last := ""
+	for second := 1; second <= seconds; second++ {
+		time.Sleep(time.Second)
+		banner := bannerOf(s.fronts[0].agent.View())
+		claim := s.findFalseClaim(banner, kind, isOn)
+		if banner != last {
+			s.logf("the banner: %s", banner)
+		}
+		if last = banner; second > 3 && claim != "" {
+			good, bad := s.countVisits(3*time.Second, kind.hangs)
+			s.errorf("fault %v for %d s, %d good and %d bad visits: %q is false in: %s", isOn, second, good, bad, claim, banner)
+		}
+	}
+}
