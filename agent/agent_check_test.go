@@ -73,7 +73,7 @@ func TestAgentCheck(t *testing.T) {
 	t.Parallel()
 	o, addr := startOrigin(t, "o1"), freePort(t)
 	f := startAgent(t, fmt.Sprintf(agentCheckConfig, o.URL, addr, "127.0.0.1"), Options{})
-	f.waitForCheckReply(addr, "100% up ready\n")
+	f.waitForCheckReply(addr, "100% up\n")
 	do := func(what string) {
 		t.Helper()
 		if err := forceCommand(t.Context(), f.client(), what); err != nil {
@@ -83,7 +83,7 @@ func TestAgentCheck(t *testing.T) {
 	do("drain")
 	f.waitForCheckReply(addr, "0% up\n")
 	do("undrain")
-	f.waitForCheckReply(addr, "100% up ready\n")
+	f.waitForCheckReply(addr, "100% up\n")
 	f.waitForReplyPrefix("250% up")
 
 	o.Close()
