@@ -18,6 +18,7 @@ func TestChangeIsFound(t *testing.T) {
 		"an outage":       {slices.Concat(slices.Repeat(good, 10), bad), 10},
 		"its end":         {slices.Concat(slices.Repeat(bad, 10), mixed, good), 11},
 		"a short outage":  {slices.Concat(slices.Repeat(good, 8), slices.Repeat(bad, 6), good, good), 14},
+		"waves":           {slices.Repeat(slices.Concat([]tally{{50, 40}}, slices.Repeat([]tally{{50, 0}}, 6)), 2), 0},
 		"a pause at last": {slices.Concat(slices.Repeat(bad, 10), []tally{{}, {}}), 0},
 	} {
 		if got := findChange(row.periods); got != row.want {
@@ -63,6 +64,16 @@ func TestBacklogEndsWithItsLastRequest(t *testing.T) {
 	}
 }
 
+func TestSlowWorkHidesNoHungMember(t *testing.T) {
+	s := NewSimCluster(2)
+	s.SetTraffic("lb", "web", 1, 0, 5*time.Second)
+	s.Advance(5).SetDown("www2", "GET /: no answer within 10s")
+	s.SetRates("www2", 0, 0)
+	if got := s.Advance(20).View().Verdict.Text; got != "Visitors are served, but www2 is down" {
+		t.Errorf("got %q", got)
+	}
+}
+
 func TestBusyFarmIsNotDown(t *testing.T) {
 	for name, row := range map[string]struct {
 		wait, pause time.Duration
@@ -77,6 +88,7 @@ func TestBusyFarmIsNotDown(t *testing.T) {
 		s.Advance(5).Node("lb").Traffic = nil
 		for _, n := range s.Nodes[1:] {
 			s.SetDown(n.Name, "GET /: no answer within 10s")
+			s.SetRates(n.Name, 0, 0)
 		}
 		if got := s.Advance(int(row.pause.Seconds())).View().Verdict.Text; got != row.want {
 			t.Errorf("%s: got %q, want %q", name, got, row.want)

@@ -129,19 +129,18 @@ func (f *farmStatus) isIdle(now time.Time) bool {
 	return f.history != nil && !f.history.idleSince.IsZero() && now.Sub(f.history.idleSince) >= sampleInterval
 }
 
-// isBusy reports whether the farm's requests are slow work that succeeds, and fill all its members.
-// The agents' own requests then time out behind them.
+// isBusy reports whether the farm's requests are slow work that succeeds, also at the members that
+// are lost. The agents' own requests then time out behind them.
 func (f *farmStatus) isBusy(now time.Time) bool {
 	p := f.history
 	if p == nil || p.lastWait < minBusyWait || now.Sub(p.servedAt) > p.lastWait || f.failureRate() > 0 ||
 		now.Sub(p.failedAt) <= errorGap {
 		return false
 	}
-	hasOtherFault := func(m *memberStatus) bool {
-		return m.state() != Up && m.state() != Draining && (m.state() != Down || !m.member.Health(now).NoAnswer)
-	}
-	isWorking := func(m *memberStatus) bool { return m.member.Service != nil && m.member.Service.InFlight > 0 }
-	return !slices.ContainsFunc(f.members, hasOtherFault) && slices.ContainsFunc(f.members, isWorking)
+	return !slices.ContainsFunc(f.members, func(m *memberStatus) bool {
+		isWorking := m.history != nil && now.Sub(m.history.completedAt) <= p.lastWait+rateWindow
+		return m.state() != Up && m.state() != Draining && !(m.state() == Down && m.member.Health(now).NoAnswer && isWorking)
+	})
 }
 
 // usualRate returns the farm's mean rate of requests before the given time, if that is known.

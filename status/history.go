@@ -77,7 +77,7 @@ func newMemberKey(m *node.Member) memberKey {
 
 type memberHistory struct {
 	lastSampleAt                time.Time
-	chosen, failed              counterReading
+	chosen, failed, served      counterReading
 	requests, errors, busySlots slidingWindow
 	localFailures               slidingWindow // includes transit failures that its agent cannot see
 	results                     []tally       // of the samples in changeWindow
@@ -89,6 +89,7 @@ type memberHistory struct {
 	condition      Condition
 	conditionSince time.Time
 	lostAt         time.Time // the last sample that began with the condition Lost
+	completedAt    time.Time // the last sample whose beat shows a completed request
 	wasDead        bool      // at the last sample, it was dead or repaired; see memberStatus
 	incident       *incident // the most recent incident, if any
 }
@@ -257,6 +258,9 @@ func (h *History) recordMemberLoad(m *memberStatus, seconds float64, ahead int) 
 	}
 	if m.state() == Up && h.lastSampleAt.Sub(p.lostAt) < outageEcho {
 		failureRate, w.errorRate = 0, 0
+	}
+	if s := m.member.Service; s != nil && (p.served.advanceTo(s.Served) > 0 || s.Completions > 0) {
+		p.completedAt = h.lastSampleAt
 	}
 	bad := max(failureRate, w.errorRate)
 	p.results = appendBounded(p.results, tally{max(w.requestRate, bad), bad}, int(changeWindow/sampleInterval))
