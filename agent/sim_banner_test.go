@@ -104,8 +104,8 @@ func (s *bannerSite) crawl(period time.Duration) {
 	requests.Wait()
 }
 
-// countVisits returns the results of the visits that began lately. In a hang, waiting for a second is
-// as bad as an error.
+// countVisits returns the results of the visits that began lately. In a hang, waiting for a second
+// is as bad as an error.
 func (s *bannerSite) countVisits(period time.Duration, hangs bool) (good, bad int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -212,7 +212,8 @@ func (s *bannerSite) watchBanner(kind outageKind, isOn bool, seconds int) {
 		if banner != last {
 			s.logf("the banner: %s", banner)
 		}
-		if last = banner; second > 3 && claim != "" {
+		last = banner
+		if second > 3 && claim != "" {
 			good, bad := s.countVisits(3*time.Second, kind.hangs)
 			s.errorf("fault %v for %d s, %d good and %d bad visits: %q is false in: %s", isOn, second, good, bad, claim, banner)
 		}

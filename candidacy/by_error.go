@@ -62,6 +62,14 @@ func makeByError(a *Args) Step {
 // One overdue request may just be expensive, and counts twice; several make the member look full.
 // The penalty is finite, so that after a false alarm the member is still used once others are busy.
 func (r *Request) errorLoad(m *node.Member) float64 {
+	if m.Live.IsCalm() {
+		return 0
+	}
+	return r.countErrorLoad(m)
+}
+
+// countErrorLoad is the part of errorLoad that is too large to be inlined.
+func (r *Request) countErrorLoad(m *node.Member) float64 {
 	if r.ErrorWindow == 0 {
 		return 0
 	}

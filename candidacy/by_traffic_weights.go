@@ -69,8 +69,8 @@ func (s *scoring) drawByWeight(in []*node.Member) int {
 }
 
 // swapTurn returns drawn, or a member of another weight if drawn is full or owes it a turn. That
-// member must be below level, the farm's load per weighted capacity, which protects a canary. One with
-// other work must also be the cheaper.
+// member must be below level, the farm's load per weighted capacity, which protects a canary. One
+// with other work must also be the cheaper.
 func (s *scoring) swapTurn(in []*node.Member, drawn int, level float64, owed *owedTurns) int {
 	best, mostOwed := drawn, owed.of(in[drawn]).Load()
 	if !s.hasFreeWorker(in[drawn], s.work(in[drawn]), level) {

@@ -11,8 +11,8 @@ func (c requestCookie) cut() (name, value string, ok bool) {
 	return name, strings.Trim(value, `"`), ok
 }
 
-// cookies returns the request's cookies in order. Sessions ask several times for each request, so the
-// header is split once per decision, leniently (RFC 6265, section 5.4).
+// cookies returns the request's cookies in order. Sessions ask several times for each request, so
+// the header is split once per decision, leniently (RFC 6265, section 5.4).
 func (r *Request) cookies() []requestCookie {
 	if !r.hasParsedCookies {
 		r.parseCookies()

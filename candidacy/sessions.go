@@ -72,7 +72,7 @@ func (c *Chain) followPin(req *Request) *node.Member {
 	if c.sessionMatcher == nil {
 		req.Session = SetCookie{cookie: req.Sessions.cookie}
 	}
-	if len(req.cookies()) == 0 && c.sessionMatcher == nil && !req.Sessions.readsURL() {
+	if c.sessionMatcher == nil && !req.Sessions.mayFind(req) {
 		return nil
 	}
 	farm, owner := req.farm(), c.findOwner(req)
@@ -123,8 +123,11 @@ func (c *Chain) keepOrLeaveOwner(req *Request, owner *node.Member) *node.Member 
 	return owner
 }
 
-// readsURL reports whether a session can be named without a cookie.
-func (s *Sessions) readsURL() bool { return s.matchers[0].name != "" }
+// mayFind reports whether the request may name a session. That needs a pin, unless a chain has
+// bySession, which also reads the application's cookie and the URL.
+func (s *Sessions) mayFind(req *Request) bool {
+	return s.matchers[0].name != "" || req.hasPinLikeCookie()
+}
 
 // findOwner returns the member of req.Farm that holds the request's session, whatever its state.
 func (c *Chain) findOwner(req *Request) *node.Member {

@@ -128,7 +128,8 @@ type clientSample struct {
 	routes map[*routeMetrics]clientTotals
 }
 
-// record stores a sample. It keeps the newest one that is at least changeWindow old, and the later ones.
+// record stores a sample. It keeps the newest one that is at least changeWindow old, and the later
+// ones.
 func (m *clientSamples) record(sample clientSample) {
 	if n := len(m.list); n == 0 || sample.at.Sub(m.list[n-1].at) >= time.Second/2 {
 		m.list = append(m.list, sample)
@@ -138,7 +139,8 @@ func (m *clientSamples) record(sample clientSample) {
 	}
 }
 
-// findWindowStart returns the index of the newest sample that is at least rateWindow old, or else 0.
+// findWindowStart returns the index of the newest sample that is at least rateWindow old, or else
+// 0.
 func (m *clientSamples) findWindowStart(now time.Time) (i int) {
 	for i+1 < len(m.list) && now.Sub(m.list[i+1].at) >= rateWindow {
 		i++

@@ -150,15 +150,15 @@ func (f *farmStatus) sortMembers() (e memberEvidence) {
 	return e
 }
 
-// followsOverload reports whether the farm's problem is an overload, or has no cause of its own just
-// after one. Its pages fail in waves, which are one problem to the operator.
+// followsOverload reports whether the farm's problem is an overload, or has no cause of its own
+// just after one. Its pages fail in waves, which are one problem to the operator.
 func (cs *clusterStatus) followsOverload(f *farmStatus) bool {
 	hasNoCause := f.diagnosis.code == "" || f.diagnosis.code == diagnosisUnclear
 	return f.diagnosis.code == diagnosisOverload || (hasNoCause && f.history != nil && cs.now.Sub(f.history.overloadedAt) <= errorGap)
 }
 
-// diagnose returns the likely cause of a farm's problem. No host is blamed just after a fault of all,
-// because they recover at different times.
+// diagnose returns the likely cause of a farm's problem. No host is blamed just after a fault of
+// all, because they recover at different times.
 func (cs *clusterStatus) diagnose(f *farmStatus) diagnosis {
 	p := cmp.Or(f.history, new(farmHistory))
 	if f.hasOutage() && f.pages.Reason == "400" {

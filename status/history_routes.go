@@ -174,9 +174,9 @@ func (p *routeHistory) fillRouteView(r *RouteView) {
 	}
 }
 
-// RouteShares returns each member's share of a route's requests, their number, and the time that they
-// cover. That is rateWindow or, on a quiet route, the time of the last minShareRequests, up to limit.
-// h may be nil.
+// RouteShares returns each member's share of a route's requests, their number, and the time that
+// they cover. That is rateWindow or, on a quiet route, the time of the last minShareRequests, up to
+// limit. h may be nil.
 func (h *History) RouteShares(route string, limit time.Duration) (shares map[string]float64, requests int, over time.Duration) {
 	if h == nil {
 		return nil, 0, rateWindow

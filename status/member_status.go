@@ -148,8 +148,8 @@ func (m *memberStatus) computeCondition(now time.Time) {
 	m.conditionSince = m.conditionStart(now)
 }
 
-// hasOnlyOldEvidence reports whether all that speaks against the member is from an outage, its own or
-// that of all hosts, which has ended. Balancing distrusts it for longer.
+// hasOnlyOldEvidence reports whether all that speaks against the member is from an outage, its own
+// or that of all hosts, which has ended. Balancing distrusts it for longer.
 func (m *memberStatus) hasOnlyOldEvidence(now time.Time, w memberLoad) bool {
 	p, h := m.history, m.health
 	isSuspect := h.State == node.HealthFailing || h.FailsAlone || w.errorRate > 0

@@ -53,6 +53,7 @@ type routeKey struct{ route, farm string }
 
 // routeMetrics caches the child metrics of one route and farm.
 type routeMetrics struct {
+	key               routeKey
 	name              string // value of the route label
 	total             atomic.Uint64
 	emptyChain        atomic.Uint64
@@ -222,6 +223,11 @@ func (s *requestMetrics) observe(o Observation) {
 // metricsForRoute returns the metrics of a route and farm, creating them on first use.
 func (s *requestMetrics) metricsForRoute(route, farm string) *routeMetrics {
 	key := routeKey{route, farm}
+	for _, r := range (*s.routesByName.Load())[route] { // one string is cheaper to look up than two
+		if r.key == key {
+			return r
+		}
+	}
 	if r := (*s.routes.Load())[key]; r != nil {
 		return r
 	}
@@ -247,7 +253,7 @@ func (s *requestMetrics) metricsForRoute(route, farm string) *routeMetrics {
 func (s *requestMetrics) newRoute(key routeKey) *routeMetrics {
 	route, farm := routeLabel(key.route), routeLabel(key.farm)
 	r := &routeMetrics{
-		name: route, attempts: s.attempts.WithLabelValues(route), refusals: s.refusals.WithLabelValues(route),
+		key: key, name: route, attempts: s.attempts.WithLabelValues(route), refusals: s.refusals.WithLabelValues(route),
 		unsignedResponses: s.unsignedResponses.WithLabelValues(route), duration: s.duration.WithLabelValues(route), timeToHeaders: s.timeToHeaders.WithLabelValues(route),
 	}
 	for i, code := range []string{noneLabel, "1xx", "2xx", "3xx", "4xx", "5xx"} {

@@ -30,8 +30,8 @@ type PageProblem struct {
 
 func (f *farmStatus) hasOutage() bool { return f.pages != nil && f.pages.IsOutage }
 
-// failsEverything reports whether pages fail, and next to no request succeeds. An outage takes longer
-// to confirm.
+// failsEverything reports whether pages fail, and next to no request succeeds. An outage takes
+// longer to confirm.
 func (f *farmStatus) failsEverything() bool { return f.pages != nil && f.errorRatio() > allErrorRatio }
 
 // hasHarmlessPageProblem reports whether visitors get all their pages despite f.pages: occasional

@@ -179,8 +179,8 @@ func (m *Member) assessFailures(classes *[numClasses]classHistory, compared []*M
 	}
 }
 
-// IsStalled reports whether several of this agent's requests wait for the farm, some of them pages and
-// far longer than usual, while it serves none.
+// IsStalled reports whether several of this agent's requests wait for the farm, some of them pages
+// and far longer than usual, while it serves none.
 func (f *Farm) IsStalled(now time.Time) bool {
 	const minWaiting, minPause = 2, 2 * time.Second
 	waiting, isOverdue := int64(0), false

@@ -39,8 +39,8 @@ func (explain Explainer) explainInput(text, host string, r *http.Request) *Expla
 	return new(explain(cmp.Or(u.Host, host), u.RequestURI(), client.Addr().Unmap()))
 }
 
-// findDefaultSite returns the site to which a bare path belongs: the one that shows the page, or else
-// the first of the selected farms. It returns "" if the page's own host will do.
+// findDefaultSite returns the site to which a bare path belongs: the one that shows the page, or
+// else the first of the selected farms. It returns "" if the page's own host will do.
 func (p page) findDefaultSite(pageHost string) string {
 	sites, name := p.cachedView.Sites, (&url.URL{Host: pageHost}).Hostname()
 	if len(sites) == 0 || slices.ContainsFunc(sites, func(s status.Site) bool { return s.HasName(name) }) {

@@ -105,8 +105,8 @@ func (c pageOptions) LinkWith(name, value string) string {
 // Link returns a link to the page as it is.
 func (c pageOptions) Link() string { return c.LinkWith("", "") }
 
-// FlowLink returns a link to the page narrowed to a "farm" or a "route", or without a name, with all
-// requests.
+// FlowLink returns a link to the page narrowed to a "farm" or a "route", or without a name, with
+// all requests.
 func (c pageOptions) FlowLink(kind, name string) string {
 	c.Farm, c.Route, c.Member, c.Address, c.TablePage = "", "", "", "", ""
 	return c.LinkWith(kind, name)

@@ -119,8 +119,8 @@ func (p page) IsStale() bool { return p.Snapshot > status.MaxSnapshotAge.Seconds
 
 type link struct{ Text, Href string }
 
-// PeerLinks returns links to the same view at a few other live agents, fronts first. A viewer behind
-// a tunnel cannot follow them, and gets their addresses without an Href.
+// PeerLinks returns links to the same view at a few other live agents, fronts first. A viewer
+// behind a tunnel cannot follow them, and gets their addresses without an Href.
 func (p page) PeerLinks() (out []link) {
 	rows := p.cachedView.Rows
 	for _, front := range []bool{true, false} {
@@ -216,8 +216,8 @@ func truncateList[T any](list []T, n int, c pageOptions, name string) truncatedL
 // Problems returns the verdict's problems. The first is the banner's.
 func (p page) Problems() []cell.Problem { return cell.GroupProblems(&p.cachedView.View) }
 
-// ListedProblems returns the problems of the selected farms, and those of no farm. If the banner's is
-// another, the list has it too, because the banner does not show its details.
+// ListedProblems returns the problems of the selected farms, and those of no farm. If the banner's
+// is another, the list has it too, because the banner does not show its details.
 func (p page) ListedProblems() (listed []cell.Problem) {
 	for i, problem := range p.Problems() {
 		if i == 0 || slices.ContainsFunc(problem.Causes, func(c status.Cause) bool { return c.Farm == "" || p.hasFarm(c.Farm) }) {

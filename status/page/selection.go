@@ -82,8 +82,8 @@ func (p *page) keepHost(rows []status.Row) {
 	p.keepFarms(farms)
 }
 
-// listSelectedRows returns the members of the selected farms, and the fronts that send them requests.
-// Only this agent knows its routes, so their figures are its own.
+// listSelectedRows returns the members of the selected farms, and the fronts that send them
+// requests. Only this agent knows its routes, so their figures are its own.
 func (p page) listSelectedRows() []status.Row {
 	rows := keep(p.Rows, func(r status.Row) bool {
 		if r.Farm != "" {

@@ -9,8 +9,8 @@ import (
 	"backhand/status/internal/cell"
 )
 
-// Without --wide, a healthy cluster fits on a screen. What needs attention is always shown, and these
-// limit the rest.
+// Without --wide, a healthy cluster fits on a screen. What needs attention is always shown, and
+// these limit the rest.
 const (
 	maxCalmRows  = 8
 	maxCalmFarms = 3
@@ -65,7 +65,8 @@ func mergeFarms(rows []status.Row) (merged []status.Row) {
 	return merged
 }
 
-// sumRows returns one row for several farms of a host. It has the times of the one with most requests.
+// sumRows returns one row for several farms of a host. It has the times of the one with most
+// requests.
 func sumRows(rows []status.Row) status.Row {
 	sum := slices.MaxFunc(rows, func(a, b status.Row) int { return cmp.Compare(a.Timed, b.Timed) })
 	if len(rows) == 1 {

@@ -77,10 +77,10 @@ func memberColumns(v *status.View) []memberColumn {
 	}
 }
 
-// WriteTable writes the view for a terminal of the given width. It is a summary, without the columns
-// that are empty or do not fit. With a width of 0, it has everything and a legend. The view may come
-// from an agent of any version, so all text is sanitized again to keep control sequences out of the
-// terminal. A single host begins with its sites, and its summary has no other table.
+// WriteTable writes the view for a terminal of the given width. It is a summary, without the
+// columns that are empty or do not fit. With a width of 0, it has everything and a legend. The view
+// may come from an agent of any version, so all text is sanitized again to keep control sequences
+// out of the terminal. A single host begins with its sites, and its summary has no other table.
 func WriteTable(v status.View, w io.Writer, width int) error {
 	b := bufio.NewWriter(w)
 	writeVerdict(&v, b, width)

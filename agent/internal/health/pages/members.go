@@ -35,7 +35,7 @@ func (f *farm) watchMembers(s *node.Snapshot, members *node.Farm, origin *health
 	if f.members.ownState != before.ownState || f.members.homePage != before.homePage {
 		f.isUrgent = true
 		if self.Service.Ready {
-			f.hasRecovered.Store(!before.isReady)
+			f.hasRecovered.CompareAndSwap(false, !before.isReady)
 			origin.GiveUpPage()
 		}
 	}

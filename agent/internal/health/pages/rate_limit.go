@@ -12,8 +12,9 @@ import (
 )
 
 // A 429 is usually meant for a crawler. But a limit that takes all visitors for one client turns
-// most of them away. Likewise, a 400 is usually for a scanner, but an application that distrusts the
-// proxy sends it to all. So a farm has a problem while these, for browsers, outnumber its pages.
+// most of them away. Likewise, a 400 is usually for a scanner, but an application that distrusts
+// the proxy sends it to all. So a farm has a problem while these, for browsers, outnumber its
+// pages.
 
 const (
 	// minLimitedClients is the number of addresses that must be affected.

@@ -161,8 +161,8 @@ func (r *record) addSuccess(k key, at time.Time) {
 }
 
 // addRefusal forgets the failures of a URL if a redirect or a 4xx shows that it has been removed or
-// made private. Any client may be asked to log in, so a stranger says nothing about a personal page,
-// and a robot may be blocked, so only a visitor's 401 or 403 counts.
+// made private. Any client may be asked to log in, so a stranger says nothing about a personal
+// page, and a robot may be blocked, so only a visitor's 401 or 403 counts.
 func (r *record) addRefusal(url key, status int, hasCredentials, isVisitor bool) {
 	var isPermanent, isTemporary bool
 	switch status {

@@ -43,7 +43,7 @@ func Of(req *h1.Request, urlPath string) Request {
 	destination, mode := readFetchHeaders(req)
 	r := Request{
 		File: fileTypeOf(urlPath), IsDeclared: destination != "" || mode != "",
-		AcceptsHTML: strings.Contains(accept, "text/html"),
+		AcceptsHTML: strings.HasPrefix(accept, "text/html") || strings.Contains(accept, "text/html"), // browsers put it first
 	}
 	switch {
 	case len(req.Upgrade) > 0 && !r.AcceptsHTML, strings.HasPrefix(accept, "text/event-stream"):
