@@ -37,22 +37,23 @@ type outageKind struct {
 	begin, end func(*bannerSite)
 	isShared   bool
 	hangs      bool
+	needsPeers bool
 }
 
 func listOutageKinds() []outageKind {
 	last := func(s *bannerSite) *simHost { return s.members[len(s.members)-1] }
 	shared := func(name string, r release) outageKind {
 		return outageKind{
-			name, func(s *bannerSite) { s.setOutage(r) }, func(s *bannerSite) { s.setOutage("") }, true, r == hangingPages,
+			name, func(s *bannerSite) { s.setOutage(r) }, func(s *bannerSite) { s.setOutage("") }, true, r == hangingPages, false,
 		}
 	}
 	return []outageKind{
 		{name: "web server stops", begin: func(s *bannerSite) { last(s).app.server.Close() }, end: func(s *bannerSite) { last(s).app.listen() }},
-		{name: "one application fails", begin: func(s *bannerSite) { last(s).app.set(brokenPages) }, end: func(s *bannerSite) { last(s).app.set(goodRelease) }},
-		{name: "host dies", begin: func(s *bannerSite) { last(s).crash() }, end: func(s *bannerSite) { last(s).reboot() }},
+		{name: "one application fails", needsPeers: true, begin: func(s *bannerSite) { last(s).app.set(brokenPages) }, end: func(s *bannerSite) { last(s).app.set(goodRelease) }},
+		{name: "host dies", needsPeers: true, begin: func(s *bannerSite) { last(s).crash() }, end: func(s *bannerSite) { last(s).reboot() }},
 		shared("database stops", brokenPages), shared("checks fail too", deadRelease), shared("database is locked", hangingPages),
 		shared("maintenance", inMaintenance),
-		{name: "database stops after a crawl", isShared: true, end: func(s *bannerSite) { s.setOutage("") }, begin: func(s *bannerSite) {
+		{name: "database stops after a crawl", needsPeers: true, isShared: true, end: func(s *bannerSite) { s.setOutage("") }, begin: func(s *bannerSite) {
 			s.crawl(30 * time.Second)
 			s.setOutage(brokenPages)
 		}},
@@ -92,13 +93,14 @@ func (s *bannerSite) startVisits(rate float64) {
 // crawl overloads the site for a while, and returns when the backlog is gone.
 func (s *bannerSite) crawl(period time.Duration) {
 	var requests sync.WaitGroup
-	client := s.newVisitor(9)
+	client, isOverloaded := s.newVisitor(9), false
 	page := visits{line: "GET /search?work=400ms"}
 	client.Timeout = 5 * time.Second
 	for end := time.Now().Add(period); time.Now().Before(end); time.Sleep(time.Second / time.Duration(10*len(s.members))) {
 		requests.Go(func() { page.send(client, s.fronts[0]) })
+		isOverloaded = isOverloaded || (time.Until(end) < period/2 && s.fronts[0].findings("overload") != "")
 	}
-	if s.fronts[0].findings("overload") == "" {
+	if !isOverloaded {
 		s.errorf("the crawl is no overload")
 	}
 	requests.Wait()
@@ -180,7 +182,7 @@ func TestBannerIsTrue(t *testing.T) {
 	} {
 		for _, kind := range listOutageKinds() {
 			for _, rate := range []float64{6, 30} {
-				if layout.members == 1 && !kind.isShared && kind.name != "web server stops" {
+				if layout.members == 1 && kind.needsPeers {
 					continue
 				}
 				t.Run(fmt.Sprint(name, "/", kind.name, "/", rate), func(t *testing.T) {

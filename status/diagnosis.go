@@ -140,7 +140,7 @@ func (f *farmStatus) sortMembers() (e memberEvidence) {
 			e.failing, e.alone = append(e.failing, m), append(e.alone, m)
 		case m.health.Pages == node.HealthFailing, m.failsNow():
 			e.failing = append(e.failing, m)
-		case m.health.Pages == node.HealthWorking:
+		case m.health.Pages == node.HealthWorking && !m.isStalled:
 			e.serving++
 		}
 		if m.isCutOff() {

@@ -36,6 +36,7 @@ type memberStatus struct {
 	requestRate, errorRate float64  // per second, over rateWindow
 	utilization            *float64 // nil if unknown
 	health                 node.Health
+	isStalled              bool // see node.Member.IsStalled
 	isDead                 bool // by its health, it serves no page
 	isRepaired             bool // see hasOnlyOldEvidence; health is then zero
 	condition              Condition
@@ -116,7 +117,7 @@ func (m *memberStatus) extrapolateToAllFronts(slots float64) (float64, bool) {
 }
 
 func (m *memberStatus) computeCondition(now time.Time) {
-	m.health = m.member.Health(now)
+	m.health, m.isStalled = m.member.Health(now), m.member.IsStalled(now)
 	hasOldChecks := m.history != nil && now.Sub(m.history.lostAt) < checkDelay
 	m.isDead = (m.health.AllPages && !m.health.PassesAgain) || (m.health.FailsMostChecks && !hasOldChecks) ||
 		m.health.Has(node.FaultCheck|node.FaultUnreachable|node.FaultSilent)

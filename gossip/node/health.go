@@ -179,19 +179,26 @@ func (m *Member) assessFailures(classes *[numClasses]classHistory, compared []*M
 	}
 }
 
-// IsStalled reports whether several of this agent's requests wait for the farm, some of them pages
-// and far longer than usual, while it serves none.
+// minStall is the time without a page after which overdue ones are a stall.
+const minStall = 2 * time.Second
+
+// IsStalled reports whether this agent's pages wait for the member far longer than usual, while it
+// serves none.
+func (m *Member) IsStalled(now time.Time) bool {
+	classes := m.Live.classes.Load()
+	return classes != nil && classes[allPages].failures.isOverdue(now) && !m.hasServedPage(now.Add(-minStall))
+}
+
+// IsStalled reports whether a member is stalled, no other serves a page, and several requests wait.
 func (f *Farm) IsStalled(now time.Time) bool {
-	const minWaiting, minPause = 2, 2 * time.Second
-	waiting, isOverdue := int64(0), false
+	waiting, isStalled := int64(0), false
 	for _, m := range f.Members {
-		if m.hasServedPage(now.Add(-minPause)) {
+		if m.hasServedPage(now.Add(-minStall)) {
 			return false
 		}
-		classes := m.Live.classes.Load()
-		waiting, isOverdue = waiting+m.Live.Outstanding(), isOverdue || (classes != nil && classes[allPages].failures.isOverdue(now))
+		waiting, isStalled = waiting+m.Live.Outstanding(), isStalled || m.IsStalled(now)
 	}
-	return isOverdue && waiting >= minWaiting
+	return isStalled && waiting > 1
 }
 
 func (m *Member) hasServedPage(since time.Time) bool {

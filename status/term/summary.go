@@ -14,7 +14,7 @@ import (
 const (
 	maxCalmRows  = 8
 	maxCalmFarms = 3
-	maxCalmNames = 2 // in DNS
+	maxCalmNames = 2 // in DNS, and of certificates
 	maxCalmSites = 10
 )
 
@@ -118,17 +118,17 @@ func summarizeDNS(v *status.View, width int) []string {
 	return lines
 }
 
-// summarizeCertificates describes the most urgent certificates. A summary has those with an error,
-// and the next to expire unless the table of a single host shows that.
+// summarizeCertificates describes the most urgent certificates. A summary has those with an error.
+// It adds those that are missing or expire next, unless the table of a single host shows that.
 func summarizeCertificates(v *status.View, width int) (lines []string) {
-	limit := 1
+	limit := maxCalmNames
 	if width <= 0 {
 		limit = cell.MaxCertificates
 	} else if cell.IsSingleHost(v) {
 		limit = 0
 	}
 	all := cell.UrgentCertificates(v)
-	shown, _ := pick(all, limit, func(c status.Certificate) bool { return c.Error != "" })
+	shown, _ := pick(all, limit, func(c status.Certificate) bool { return c.Error != "" || (c.Until.IsZero() && limit > 0) })
 	for _, c := range shown[:min(len(shown), cell.MaxCertificates)] {
 		lines = append(lines, terminalLine(c, v.Now))
 	}
