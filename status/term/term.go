@@ -132,7 +132,7 @@ func writeHostSummary(v *status.View, b *bufio.Writer, width int) {
 func writeClusterSummary(v *status.View, b *bufio.Writer, width int) {
 	writeLine(b, width, "%s as seen by %s: %s", v.Cluster, v.Agent.Name, cell.ClusterSummary(*v))
 	writeNotices(v, b, width)
-	if k := v.Keys; k != nil && k.Unsealed+k.Other+k.Lacking > 0 {
+	if k := v.Keys; k != nil && (len(k.Holds) > 1 || k.Unsealed+k.Other+k.Lacking > 0) { // as in a rotation
 		writeKeys(k, b, width)
 	}
 	rows, omitted := summarizeRows(v.Rows)
