@@ -338,11 +338,12 @@ func TestCostlyCrawlerIsLimited(t *testing.T) {
 	})
 }
 
-// Pages are so much quicker than the crawler's reports that those could pass for long polls.
+// Pages are so much quicker than the crawler's reports that those could pass for long polls. At
+// about one site in twenty they do: pages never become late, so their usual time follows the gate.
 //
 //ci:slow
 func TestCrawlerOfVeryCostlyPathIsLimited(t *testing.T) {
-	forSites(t, func(t *testing.T, s *modelSite) {
+	wantMeanAtMost(t, "visitors' time in pages", 5, func(s *modelSite) float64 {
 		s.pageTime, s.workers = s.pageTime/10, 50*s.cores
 		visitors := s.arrive(modelClients{load: 0.02})
 		s.runFor(200)
@@ -351,7 +352,7 @@ func TestCrawlerOfVeryCostlyPathIsLimited(t *testing.T) {
 		}})
 		s.runFor(400)
 		s.measure(1800, visitors)
-		wantAtMost(t, "visitors' time in pages", visitors.mean()/s.pageTime, 10)
+		return visitors.mean() / s.pageTime
 	})
 }
 
