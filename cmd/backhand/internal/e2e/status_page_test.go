@@ -143,7 +143,7 @@ func TestStatusPage(t *testing.T) {
 		shows("#problems", regexp.QuoteMeta(hostile)+`.*: no beats received; since \d\d:`, 0)
 
 		www2.fails.Store(true)
-		shows("#verdict", `requests to web (is|are) failing`, 4*time.Second)
+		shows("#verdict", `requests to web (failed|are failing)`, 4*time.Second)
 		shows("#problems", `www2[^.]*: returns 500; since`, 0)
 		prometheus.check(t, "UsersGetErrors", "MemberLost", "MemberFailing", "AgentDown")
 
@@ -151,13 +151,13 @@ func TestStatusPage(t *testing.T) {
 		if out := www1.command(t, "events"); !regexp.MustCompile(`(?s)www1 started.* silent \(.*: no beats received.*www1 reloaded`).MatchString(out) {
 			t.Errorf("events after a reload:\n%s", out)
 		}
-		if first, _, _ := strings.Cut(www1.command(t, "status"), "\n"); !regexp.MustCompile(`requests to web (is|are) failing`).MatchString(first) {
+		if first, _, _ := strings.Cut(www1.command(t, "status"), "\n"); !regexp.MustCompile(`requests to web (failed|are failing)`).MatchString(first) {
 			t.Errorf("status begins with %q", first)
 		}
 
 		for _, end := range []os.Signal{syscall.SIGSTOP, syscall.SIGKILL} {
 			www1.signal(t, syscall.SIGCONT)
-			shows("#map", `^[^.]*failing.* map as seen by www1.* 1 host silent`, 0)
+			shows("#map", `^[^.]*(failed|failing).* map as seen by www1.* 1 host silent`, 0)
 			www1.signal(t, end)
 			// The page must say that it has no data and refer to the status page of www2. It must
 			// not show its usual assessment of the cluster.
