@@ -197,7 +197,13 @@ func TestBannerIsTrue(t *testing.T) {
 						kind.begin(s)
 						s.watchBanner(kind, true, 30)
 						kind.end(s)
+						repairedAt := time.Now()
 						s.watchBanner(kind, false, 45)
+						for _, e := range s.fronts[0].agent.View().Events {
+							if e.State == string(status.Failing) && e.At.After(repairedAt) {
+								s.errorf("a repaired host has the event %+v", e)
+							}
+						}
 					})
 				})
 			}

@@ -157,8 +157,12 @@ func (m *memberStatus) hasOnlyOldEvidence(now time.Time, w memberLoad) bool {
 	if p == nil || m.farmStatus == nil || m.state() != Up || !isSuspect || p.errors.last()+p.localFailures.last() > 0 {
 		return false
 	}
-	if f := m.farmStatus; f.history != nil && now.Sub(f.history.sharedAt) <= rateWindow && f.pages == nil && f.failureRate() == 0 {
-		return true
+	if f := m.farmStatus; f.history != nil {
+		// The members report the recovery of their pages at different times.
+		age, hasEnded := now.Sub(f.history.sharedAt), f.pages == nil && f.failureRate() == 0
+		if (age <= rateWindow && hasEnded) || (age <= checkDelay && h.FailsAlone) {
+			return true
+		}
 	}
 	return p.wasDead && !m.isDead && !h.Has(node.FaultRejections|node.FaultHangs)
 }
