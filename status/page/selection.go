@@ -7,8 +7,8 @@ import (
 	"backhand/status"
 )
 
-// This file narrows the page to the site, route or host that the viewer has picked. The banner's
-// sentence stays that of the whole cluster, so that no view hides the worst problem.
+// This file narrows the page to the site, route or host that the viewer has picked. The banner
+// always describes the whole cluster, so that no view hides the worst problem.
 
 // selection is what the viewer has picked. The zero value is everything.
 type selection struct {
