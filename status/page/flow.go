@@ -80,8 +80,8 @@ func (p page) Flow() (f flow) {
 	return f
 }
 
-// findShareLimit returns how far back the shares of the rows may reach. Those from before a host
-// has changed would contradict its state.
+// findShareLimit returns how far back the shares of the rows may reach. Requests from before a
+// host's last change would contradict the state that it shows.
 func (p page) findShareLimit(rows []*status.Row) time.Duration {
 	limit, otherWorkChanges := status.MaxHistorySteps*status.StepDuration, p.history.OtherWorkChanges()
 	for _, r := range rows {

@@ -57,7 +57,7 @@ func (c *Component) recordLimited(f *farm, page key, o *proxy.Outcome) {
 	}
 }
 
-// advance adds the successes of the last tickInterval, in which old results keep that much weight.
+// advance adds the successes of the last tickInterval. Old results fade by the factor keep.
 func (l *rateLimit) advance(keep float64, successes uint32, now time.Time) {
 	l.visits *= keep
 	if now.Sub(l.last.At) > tickInterval && l.visits > 0 {
