@@ -278,7 +278,8 @@ func (t *Table) mergePart(e *tableEntry, b *wire.Beat) {
 	t.mergeTraffic(e, b, whole)
 	e.mergeAccess(b.Node.Access, whole)
 	e.mergeRouteDigests(b.Node.RouteDigests, whole)
-	e.mergeHostUse(b.Node.Stats.Use, whole)
+	e.mergeHostUse(&b.Node.Stats, whole)
+	e.mergePages(b.Node.Pages, whole)
 	if whole {
 		e.finishSequence()
 	}
@@ -287,13 +288,24 @@ func (t *Table) mergePart(e *tableEntry, b *wire.Beat) {
 
 // mergeHostUse stores the host's use from a part. It drops the use after a whole beat without any,
 // or if its part keeps getting lost.
-func (e *tableEntry) mergeHostUse(use node.HostUse, whole bool) {
+func (e *tableEntry) mergeHostUse(from *node.Stats, whole bool) {
 	switch age := e.round - e.useRound; {
 	case e.detail == nil:
-	case use.Cores > 0:
-		e.detail.Stats.Use, e.useRound = use, e.round
+	case from.Use.Cores > 0:
+		e.detail.Stats.Use, e.detail.Stats.Disk, e.useRound = from.Use, from.Disk, e.round
 	case whole && age > 0, age > node.SilentBeats:
-		e.detail.Stats.Use = node.HostUse{}
+		e.detail.Stats.Use, e.detail.Stats.Disk = node.HostUse{}, node.Disk{}
+	}
+}
+
+// mergePages stores the counts of a part, and drops them after a whole beat without any.
+func (e *tableEntry) mergePages(counts []node.PageCount, whole bool) {
+	switch {
+	case e.detail == nil:
+	case len(counts) > 0:
+		e.detail.Pages, e.pagesRound = slices.Clone(counts), e.round // published nodes share the old slice
+	case whole && e.pagesRound != e.round:
+		e.detail.Pages = nil
 	}
 }
 

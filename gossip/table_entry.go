@@ -50,6 +50,7 @@ type tableEntry struct {
 	round       uint32 // counts accepted sequences
 	accessRound uint32 // the last round that had access digests
 	routesRound uint32 // the last round that had route digests
+	pagesRound  uint32 // the last round that had Pages
 	useRound    uint32 // the last round that had Stats.Use
 	seenParts   uint64 // bitmap of the parts received of the newest sequence
 
@@ -111,10 +112,12 @@ func (e *tableEntry) applyNodeBlock(b *wire.Beat, from netip.Addr, at time.Time)
 		release := e.detail.Release
 		access := e.detail.Access
 		routes := e.detail.RouteDigests
-		use := e.detail.Stats.Use
+		use, disk := e.detail.Stats.Use, e.detail.Stats.Disk
+		pages := e.detail.Pages
 		stale := e.detail.Stats.Stale
 		*e.detail = *n
-		e.detail.Stats.Use = use
+		e.detail.Stats.Use, e.detail.Stats.Disk = use, disk
+		e.detail.Pages = pages
 		e.detail.Stats.Stale = stale
 		e.detail.RouteDigests = routes
 		e.detail.Traffic = nil

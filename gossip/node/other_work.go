@@ -17,18 +17,28 @@ const (
 )
 
 // String returns a clause about the host, such as "backup.service takes its CPUs", or "".
-func (w OtherWork) String() string {
+func (w OtherWork) String() string { return w.Describe("", false) }
+
+// Describe is like String, but names the host unless that is "", and may use the past tense.
+func (w OtherWork) Describe(host string, isPast bool) string {
+	cpus, programs, takes, take, wait := "its CPUs", "its programs", " takes ", " take ", " wait "
+	if host != "" {
+		cpus, programs = "the CPUs of "+host, "the programs on "+host
+	}
+	if isPast {
+		takes, take, wait = " took ", " took ", " waited "
+	}
 	switch {
 	case w.Kind == kindCPU && w.Unit != "":
-		return w.Unit + " takes its CPUs"
+		return w.Unit + takes + cpus
 	case w.Kind == kindCPU:
-		return "other programs take its CPUs"
+		return "other programs" + take + cpus
 	case w.Kind == kindSteal:
-		return "the hypervisor takes its CPUs"
+		return "the hypervisor" + takes + cpus
 	case w.Kind == kindDisk:
-		return "its programs wait for the disk"
+		return programs + wait + "for the disk"
 	case w.Kind == kindMemory:
-		return "its programs wait for memory"
+		return programs + wait + "for memory"
 	}
 	return ""
 }

@@ -37,7 +37,7 @@ func NewParser(cluster Hash) *Parser {
 }
 
 // Parse decodes one datagram into beat, reusing the memory of its Services (and their Pushed),
-// Labels, Traffic, Access, Deployment, Groups and Keys. It neither retains nor modifies b. An
+// Labels, Traffic, Pages, Access, Deployment, Groups and Keys. It neither retains nor modifies b. An
 // encrypted body is authenticated with the key named in the header before it is parsed; in mode
 // [Enforce], unencrypted bodies are never parsed. Errors match one of the Err variables, and leave
 // beat undefined.
@@ -86,7 +86,7 @@ func (p *Parser) parseBody(b []byte, key uint8, beat *Beat) error {
 	keys := beat.Node.Keys[:0]
 	beat.Node = node.Node{
 		Traffic: beat.Node.Traffic[:0], Access: beat.Node.Access[:0], Groups: beat.Node.Groups[:0],
-		Deployment: beat.Node.Deployment[:0], RouteDigests: beat.Node.RouteDigests[:0],
+		Deployment: beat.Node.Deployment[:0], RouteDigests: beat.Node.RouteDigests[:0], Pages: beat.Node.Pages[:0],
 	}
 	block := r.readBlock()
 	p.parseNodeBlock(&block, &beat.Node)
@@ -148,6 +148,8 @@ func (p *Parser) parseExtensions(r *reader, beat *Beat) {
 			readRoutes(&block, &beat.Node)
 		case kind == extHostUse:
 			p.parseHostUse(&block, &beat.Node)
+		case kind == extPages:
+			p.parsePages(&block, &beat.Node)
 		case kind == extPushedStats:
 			p.parsePushedStats(&block, beat.Node.Services)
 		}

@@ -196,6 +196,16 @@
 //	   unit or container, string of at most 128 bytes: letters, digits and the characters :-_.\@
 //	2  mean number of running health checks, in thousandths; missing before 2.0
 //
+// Type 11 has running totals of pages, in at most 700 bytes and in any one part that has room. A
+// node with more of them announces them in rotation. For each [node.PageCount]:
+//
+//	1  length of the rest of the entry
+//	1  bit 0 it counts a member's pages, bit 1 its series is new, bit 2 the pages are quick
+//	   farm, string of 1 to 32 bytes
+//	   site or member, string of at most 128 bytes
+//	   series, count
+//	   the eight fields of [node.PageTally], unsigned varints
+//
 // # Note
 //
 // A note is a message from one agent to all others about something other than its own state, such

@@ -72,6 +72,7 @@ func Append(dst [][]byte, n *node.Node, cluster Hash, keys *Keyring) ([][]byte, 
 	dst = appendTraffic(dst, first, n, cluster, key)
 	dst = appendRoutes(dst, first, n, cluster, key)
 	dst = appendHostUse(dst, first, n, cluster, key)
+	dst = appendPages(dst, first, n, cluster, key)
 	for i := first; i < len(dst); i++ {
 		dst[i][bodyAt], dst[i][bodyAt+1] = uint8(i-first+1), uint8(len(dst)-first)
 		if key != 0 {

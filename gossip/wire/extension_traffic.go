@@ -78,12 +78,14 @@ func (p *Parser) parseTraffic(r *reader, n *node.Node) {
 	}
 }
 
-func (r *reader) varint() uint32 {
+func (r *reader) varint() uint32 { return uint32(min(r.varint64(), math.MaxUint32)) }
+
+func (r *reader) varint64() uint64 {
 	v, size := binary.Uvarint(r.b)
 	if size <= 0 {
 		r.fail("count")
 		return 0
 	}
 	r.readBytes(size)
-	return uint32(min(v, math.MaxUint32))
+	return v
 }
