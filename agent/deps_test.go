@@ -114,10 +114,11 @@ var allowedImports = map[string]string{
 	"proxy/internal/upstream/hop":     "gossip/node proxy/h1 proxy/internal/message/failure proxy/internal/message/headers",
 	"proxy/internal/upstream/pool":    "gossip/admit gossip/node proxy/internal/codec/socket",
 
-	"status":            "gossip/node",
+	"status":            "gossip/node status/history",
+	"status/history":    "gossip/node",
 	"status/clientaddr": "",
-	"status/page":       "candidacy gossip/node status status/clientaddr status/internal/cell",
-	"status/term":       "status status/internal/cell",
+	"status/page":       "candidacy gossip/node status status/clientaddr status/history status/internal/cell",
+	"status/term":       "status status/history status/internal/cell",
 
 	"status/internal/cell": "gossip/node status",
 
@@ -191,7 +192,7 @@ var allowedImports = map[string]string{
 	"agent/internal/health/dnsmembers": "gossip/node",
 	"agent/internal/health/liveness":   "agent/internal/process/component gossip/node status",
 	"agent/internal/health/pages": "agent/config agent/internal/deploy/rollout agent/internal/health agent/internal/process/component " +
-		"agent/internal/process/statedir agent/internal/process/upgrade gossip gossip/node proxy status",
+		"agent/internal/process/statedir agent/internal/process/upgrade gossip gossip/node gossip/wire proxy status",
 	"agent/internal/health/probes": "agent/internal/process/component gossip/node proxy status",
 
 	"agent/internal/interop": "agent/config agent/healthcheck agent/internal/process/component agent/internal/process/listeners " +
@@ -215,6 +216,7 @@ var allowedImports = map[string]string{
 	"agent/internal/process/upgrade":  "",
 
 	"agent/internal/report/accesslog": "agent/config agent/internal/process/component proxy status",
+	"agent/internal/report/archive":   "agent/internal/process/component agent/internal/process/statedir status status/history",
 	"agent/internal/report/diagnose":  "agent/config agent/internal/cluster gossip gossip/node gossip/wire status",
 	"agent/internal/report/eventlog": "agent/config agent/internal/cluster agent/internal/health/dnsmembers agent/internal/process/component " +
 		"agent/internal/process/statedir agent/internal/process/upgrade agent/internal/report/redact gossip/node status",

@@ -3,11 +3,9 @@ package agent
 import (
 	"net/netip"
 	"testing"
-	"time"
 
 	"backhand/agent/config"
 	"backhand/gossip"
-	"backhand/status"
 )
 
 func TestLocalOnlyStatusPageFinding(t *testing.T) {
@@ -26,10 +24,8 @@ func TestLocalOnlyStatusPageFinding(t *testing.T) {
 		if !tt.alone {
 			cfg.Gossip.Send = make([]gossip.Destination, 1)
 		}
-		var info status.Info
-		(&statusHistory{config: func() *config.Config { return cfg }}).AddStatus(&info, time.Now())
-		if (len(info.Findings) == 1) != tt.want {
-			t.Errorf("%s: %v", tt.name, info.Findings)
+		if got := isMapPrivate(cfg); got != tt.want {
+			t.Errorf("%s: got %v", tt.name, got)
 		}
 	}
 }

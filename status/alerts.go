@@ -14,6 +14,7 @@ const (
 	AlertOutage = "site_down" // most pages of the farm in Subject fail
 	AlertFarm   = "site"      // some of them do, or the farm is in an unintended state
 	AlertMember = "member"    // those in Members are lost, or fail where others serve
+	AlertSlow   = "slow"      // visitors of the farm in Subject have waited for seconds, for minutes
 
 	alertStale       = "stale"
 	alertMaintenance = "maintenance_page"
@@ -28,8 +29,8 @@ func (cs *clusterStatus) isRestarting(f *farmStatus) bool {
 	})
 }
 
-// setAlert decides whether a farm's cause needs an operator. Slowness, high utilization and errors
-// without a [PageProblem] do not, but a crowd in a queue does.
+// setAlert decides whether a farm's cause needs an operator. High utilization and errors without a
+// [PageProblem] do not, but a crowd in a queue and an urgent slow spell do.
 func (cs *clusterStatus) setAlert(f *farmStatus, c *trackedCause) {
 	p := cmp.Or(f.history, new(farmHistory))
 	overload := cs.findOverload(f)
@@ -80,6 +81,9 @@ func (cs *clusterStatus) setAlert(f *farmStatus, c *trackedCause) {
 	if isUrgent && cs.followsOverload(f) {
 		c.Alert = finding.Overload.Name
 		c.AlertSince = slices.MaxFunc([]time.Time{p.onset.at, p.downAt}, time.Time.Compare)
+	}
+	if c.kind == causeSlowFarm && c.Alert == "" && f.spell.isUrgent {
+		c.Alert, c.AlertSince = AlertSlow, f.spell.since
 	}
 	if c.Alert != "" {
 		c.Subject = human.Printable(f.name)

@@ -20,9 +20,10 @@ type clusterStatus struct {
 	snapshotClock time.Time // the time that balancing uses for ages; see node.Snapshot.Clock
 
 	allMembers       memberList
-	members          []memberStatus // the members that get a row
-	farms            []*farmStatus  // sorted by name; at most maxFarms
-	nodesWithoutFarm []*memberStatus
+	members          []memberStatus  // the members that get a row
+	farms            []*farmStatus   // sorted by name; at most maxFarms
+	nodesWithoutFarm []*memberStatus // the fronts
+	watchOnlyNodes   []*memberStatus
 
 	requestRate, errorRate float64 // per second, across all farms; requests include maintenance pages
 	abandonedRate          float64 // likewise
@@ -49,10 +50,11 @@ type farmStatus struct {
 
 	pages     *PageProblem // nil without one
 	history   *farmHistory // nil if not sampled yet
+	spell     *slowSpell   // nil without one
 	diagnosis diagnosis    // set by causes
 
 	utilization  *float64 // nil if unknown
-	spareMembers *int
+	spareMembers *int     // likewise
 }
 
 // newClusterStatus reads the snapshot. The result is incomplete until computeUtilization is called.
@@ -68,6 +70,10 @@ func newClusterStatus(s *node.Snapshot, info *Info, history *History, now time.T
 	for i, e := range shown {
 		m := &cs.members[i]
 		m.memberEntry, m.history = e, history.members[newMemberKey(e.member)]
+		if e.member.Farm == "" && e.member.Node.IsWatchOnly() {
+			cs.watchOnlyNodes = append(cs.watchOnlyNodes, m)
+			continue
+		}
 		if e.member.Farm == "" {
 			cs.nodesWithoutFarm = append(cs.nodesWithoutFarm, m)
 			continue
@@ -89,6 +95,11 @@ func newClusterStatus(s *node.Snapshot, info *Info, history *History, now time.T
 	for i, p := range info.PageProblems {
 		farms.getOrAdd(s, p.Farm).pages = &info.PageProblems[i]
 	}
+	for name, p := range history.speeds {
+		if p.spell != nil {
+			farms.getOrAdd(s, name).spell = p.spell
+		}
+	}
 	cs.farms = slices.SortedFunc(maps.Values(farms), func(a, b *farmStatus) int { return cmp.Compare(a.name, b.name) })
 	for _, f := range cs.farms {
 		f.history = history.farms[f.name]
@@ -109,7 +120,7 @@ func (cs *clusterStatus) computeUtilization() *clusterStatus {
 		cs.members[i].computeCondition(cs.now)
 	}
 	for _, f := range cs.farms {
-		f.computeUtilization()
+		cs.computeFarmUtilization(f)
 	}
 	return cs
 }
@@ -200,49 +211,6 @@ func (f *farmStatus) memberCount() int {
 }
 
 func (f *farmStatus) errorRatio() float64 { return FiniteOrZero(f.traffic.Errors / f.traffic.Requests) }
-
-// maxUtilizationAfterLoss is the highest utilization that a farm may reach after losing its spares.
-const maxUtilizationAfterLoss = 0.95
-
-// computeUtilization computes the utilization of the available members and how many of them the
-// farm could lose, largest first. If one member's utilization is unknown, so is the farm's.
-func (f *farmStatus) computeUtilization() {
-	if f.availableMembers <= 1 {
-		f.spareMembers = new(0)
-	}
-	if f.availableMembers == 0 {
-		return
-	}
-	var sizes []float64 // in requests per second, or in slots if the rate per slot is unknown
-	load, capacity := 0.0, 0.0
-	for _, m := range f.members {
-		if !m.canServe() {
-			continue
-		}
-		if m.utilization == nil {
-			return
-		}
-		size := m.capacity() * cmp.Or(FiniteOrZero(m.member.Mu()), FiniteOrZero(f.info.Mu), 1)
-		sizes = append(sizes, size)
-		load = load + size**m.utilization
-		capacity = capacity + size
-	}
-	if !(capacity > 0) {
-		return
-	}
-	f.utilization = new(FiniteOrZero(load / capacity))
-	slices.Sort(sizes)
-	spare := 0
-	for _, size := range slices.Backward(sizes[1:]) {
-		capacity -= size
-		if load > maxUtilizationAfterLoss*capacity {
-			break
-		}
-		spare++
-	}
-	// Extrapolate: the listed members are a fair sample of a large farm.
-	f.spareMembers = new(spare * f.availableMembers / len(sizes))
-}
 
 // mayHoldLongPolls reports whether the farm's utilization may be due to long polls that are too few
 // to be recognized: no capacity is known to be configured, and many requests are quick, but would

@@ -100,7 +100,8 @@ func (p *farmHistory) recordOnset(cs *clusterStatus, f *farmStatus) {
 		return
 	}
 	p.onset = onset{at: at}
-	p.onset.usualRate, p.onset.hasUsual = cs.usualRate(f, at)
+	usual, hasUsual := cs.findUsual(f, at)
+	p.onset.usualRate, p.onset.hasUsual = float64(usual.requests), hasUsual
 	for _, r := range cs.info.Releases {
 		// On a quiet site, the first visit may come much later. Health checks do not wait for that.
 		isFirstVisit := !hasLost && f.hasOutage() && f.pages.ServedAt.Sub(r.Ended) <= releaseWindow
@@ -292,7 +293,7 @@ func (f *farmStatus) findMissingMembers(onset time.Time) []*memberStatus {
 }
 
 func diagnoseMissingHosts(missing []*memberStatus) diagnosis {
-	remedy := "put " + ShortenName(human.Printable(missing[0].member.Name)) + " back in service, or add a server"
+	remedy := "put " + ShortenName(human.Printable(missing[0].member.Name)) + " back in service"
 	if missing[0].isCutOff() {
 		remedy = missing[0].describeRemedy()
 	}
@@ -385,11 +386,22 @@ func (cs *clusterStatus) explainCauses(f *farmStatus, causes []trackedCause) {
 	if lead < 0 || (causes[lead].kind == causeNoMemberAvailable && causes[lead].Level < finding.LevelErrors) {
 		f.diagnosis = diagnosis{}
 	}
+	slow := slices.IndexFunc(causes, func(c trackedCause) bool { return c.kind == causeSlowFarm })
+	if slow >= 0 && f.diagnosis.code == "" {
+		f.diagnosis, lead = f.spell.evidence.leading.diagnosis, slow
+	}
 	if d := f.diagnosis; d.code != "" {
 		c := &causes[lead]
 		c.Diagnosis = d.code
 		c.Explanation = d.explanation
 		c.Remedy = d.remedy
+		if d.code == diagnosisShared || d.code == diagnosisUnclear {
+			c.Explanation += cs.describeWatchedWork()
+		}
+		if slow >= 0 && slow != lead { // such as a member that has failed before
+			d = f.spell.evidence.leading.diagnosis
+			causes[slow].Explanation, causes[slow].Remedy = d.explanation, d.remedy
+		}
 		return
 	}
 	for i := range causes {
@@ -402,7 +414,7 @@ var firstSteps = map[causeKind]string{
 	causeFailedRequests: "run backhand errors to list the failed requests",
 	causeHangingFarm:    "run backhand top to see which pages wait",
 	causeStalledFarm:    "run backhand top if this lasts",
-	causeNearCapacity:   "run backhand top to see whose requests these are, or add a server",
+	causeNearCapacity:   "run backhand top to see whose requests these are",
 	causeSlowFarm:       "run backhand top to see which pages are slow",
 }
 

@@ -1,12 +1,10 @@
-package main
+package status
 
 import (
 	"cmp"
 	"regexp"
 	"slices"
 	"strings"
-
-	"backhand/status"
 )
 
 // deployReason matches the reason with which a deployment drains and undrains its host. Like the
@@ -29,9 +27,9 @@ const (
 	stepReturned  = "back in service"
 )
 
-// mergeDeploySteps replaces the events of each host's deployment with one that has its last step.
+// MergeDeploySteps replaces the events of each host's deployment with one that has its last step.
 // The events must be in the order of their IDs.
-func mergeDeploySteps(events []status.Event) (merged []status.Event) {
+func MergeDeploySteps(events []Event) (merged []Event) {
 	type deployment struct{ host, farm string } // farm is "" for all
 	current := map[deployment]int{}             // the index of its last turn
 	queued := map[deployment]int{}              // the index of its wait for the next turn
@@ -41,11 +39,11 @@ func mergeDeploySteps(events []status.Event) (merged []status.Event) {
 		switch reason := deployReason.FindStringSubmatch(e.Why); {
 		case e.State == "deploy" && !strings.HasPrefix(e.Why, verdictPrefix):
 			step, key.farm = e.Why, e.Farm
-		case e.State == string(status.Draining) && e.Who == "" && farmDrainReason.MatchString(e.Why):
+		case e.State == string(Draining) && e.Who == "" && farmDrainReason.MatchString(e.Why):
 			continue // the steps cover it
 		case reason != nil && e.State == "undrained":
 			title, step = reason[1], stepReturned
-		case reason != nil && e.State == string(status.Draining):
+		case reason != nil && e.State == string(Draining):
 			title = reason[1] // it is sampled, so it may follow later steps
 		default:
 			merged = append(merged, e)
@@ -69,7 +67,7 @@ func mergeDeploySteps(events []status.Event) (merged []status.Event) {
 		if !exists || beginsDeployment(merged[i].Why, step) {
 			i = len(merged)
 			current[key] = i
-			merged = append(merged, status.Event{ID: e.ID, At: e.At, Until: e.At, Member: e.Member, Farm: key.farm, State: "deploy", Why: stepQueued})
+			merged = append(merged, Event{ID: e.ID, At: e.At, Until: e.At, Member: e.Member, Farm: key.farm, State: "deploy", Why: stepQueued})
 		}
 		d := &merged[i]
 		d.State, d.Who = cmp.Or(title, d.State), cmp.Or(e.Who, d.Who)
@@ -81,7 +79,7 @@ func mergeDeploySteps(events []status.Event) (merged []status.Event) {
 		}
 		d.Why = cmp.Or(step, d.Why)
 	}
-	return slices.DeleteFunc(merged, func(e status.Event) bool { return e.State == "" })
+	return slices.DeleteFunc(merged, func(e Event) bool { return e.State == "" })
 }
 
 // beginsDeployment reports whether step belongs to another deployment than the previous step. A

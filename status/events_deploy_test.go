@@ -1,4 +1,4 @@
-package main
+package status_test
 
 import (
 	"strings"
@@ -21,33 +21,33 @@ func TestDeploymentIsOneLinePerHost(t *testing.T) {
 		return status.Event{At: at(second), Until: at(second), Member: "www4", Farm: farm, State: "deploy", Why: name}
 	}
 	var got strings.Builder
-	for _, e := range mergeDeploySteps([]status.Event{
-		step(0, "www1", stepQueued),
-		step(0, "www2", stepQueued),
-		step(0, "www3", stepQueued),
+	for _, e := range status.MergeDeploySteps([]status.Event{
+		step(0, "www1", "waiting for its turn"),
+		step(0, "www2", "waiting for its turn"),
+		step(0, "www3", "waiting for its turn"),
 		change(1, at(9), "www1", "draining", "deploy v2: draining"),
 		step(3, "www1", "running the command"),
 		step(5, "www1", "checking health"),
 		change(9, at(9), "www1", "undrained", "deploy v2: ended"),
 		change(9, at(9), "www1", "undrained", "deploy v2: ended"), // its second farm
-		step(12, "www2", stepFailed),
+		step(12, "www2", "failed"),
 		change(13, at(25), "www2", "draining", "deploy v2: failed"),
-		step(14, "www3", stepSkipped),
+		step(14, "www3", "ended without a turn"),
 		step(20, "www2", "running the command"),
 		change(25, at(25), "www2", "undrained", "deploy v1: ended"),
 		change(30, at(35), "www3", "draining", "deploy: by hand"),
 		change(40, time.Time{}, "www1", "draining", "deploy: draining"),
 		step(42, "www1", "running the command"),
-		step(43, "www2", stepQueued),
+		step(43, "www2", "waiting for its turn"),
 		change(44, at(47), "www2", "draining", "deploy v3: draining"),
-		step(46, "www2", stepRetreated),
-		step(46, "www2", stepQueued),
+		step(46, "www2", "returned without running the command"),
+		step(46, "www2", "waiting for its turn"),
 		change(47, at(47), "www2", "undrained", "deploy v3: ended"),
 		farmStep(47, "web", "draining"),
 		{At: at(47), Until: at(49), Member: "www4", Farm: "web", State: "draining", Why: "drained by backhand deploy"},
 		farmStep(48, "wiki", "running the command"),
-		farmStep(49, "web", stepReturned),
-		farmStep(49, "wiki", stepInPlace),
+		farmStep(49, "web", "back in service"),
+		farmStep(49, "wiki", "finished in place"),
 		farmStep(50, "web", "release v4 is good"),
 	}) {
 		got.WriteString(term.EventLine(e, at(50))[len("2026-01-02 03:04:"):] + "\n")

@@ -10,6 +10,8 @@ import (
 const (
 	// rateMemory is the time over which the rate of requests is averaged.
 	rateMemory = 20 * time.Second
+	// longRateMemory is that time for the rate with which a gradual rise is compared.
+	longRateMemory = 6 * time.Hour
 	// errorGap without a failure separates two periods of errors.
 	errorGap = 30 * time.Second
 	// minBusyWait is the median wait from which requests can delay a health check.
@@ -21,6 +23,9 @@ const (
 // farmHistory holds what the diagnosis of a farm needs beyond rateWindow.
 type farmHistory struct {
 	rate          float64 // of finished requests
+	longRate      float64 // likewise, over longRateMemory
+	age           time.Duration
+	spare         lowSpare
 	errors        period
 	sharedFailure period    // members are failing, and no other member does better
 	outageSince   time.Time // zero without one; unlike PageProblem.Since, it does not vary
@@ -74,6 +79,7 @@ func (h *History) recordFarms(cs *clusterStatus, elapsed time.Duration) {
 		all[f.name], f.history = p, p
 		p.recordResults(f, cs.now, elapsed)
 		p.recordOnset(cs, f)
+		p.recordSpare(f, cs.now)
 		d := cs.diagnoseNow(f)
 		if d.code != "" && d.code != diagnosisUnclear {
 			p.diagnosedAt = cs.now
@@ -93,6 +99,8 @@ func (h *History) recordFarms(cs *clusterStatus, elapsed time.Duration) {
 
 func (p *farmHistory) recordResults(f *farmStatus, now time.Time, elapsed time.Duration) {
 	p.rate += (f.traffic.Requests - p.rate) * -math.Expm1(-elapsed.Seconds()/rateMemory.Seconds())
+	p.age += elapsed
+	p.longRate += (f.traffic.Requests - p.longRate) * elapsed.Seconds() / max(min(p.age, longRateMemory), elapsed).Seconds()
 	if f.failureRate() > 0 || f.pages != nil {
 		p.errors.extend(now)
 	}
@@ -143,17 +151,19 @@ func (f *farmStatus) isBusy(now time.Time) bool {
 	})
 }
 
-// usualRate returns the farm's mean rate of requests before the given time, if that is known.
-func (cs *clusterStatus) usualRate(f *farmStatus, before time.Time) (rate float64, isKnown bool) {
+// findUsual returns the farm's mean rate of requests and utilization before the given time, if they
+// are known.
+func (cs *clusterStatus) findUsual(f *farmStatus, before time.Time) (mean historyPoint, isKnown bool) {
 	points := cs.history.farmPoints[f.name]
 	newer := int(cs.now.Sub(before)/StepDuration) + 2 // a point covers the step before it too
 	points = points[:max(len(points)-newer, 0)]
 	points = points[max(len(points)-maxUsualSteps, 0):]
 	if len(points) < minUsualSteps {
-		return 0, false
+		return mean, false
 	}
 	for _, p := range points {
-		rate += float64(p.requests) / float64(len(points))
+		mean.requests += p.requests / float32(len(points))
+		mean.utilization += p.utilization / float32(len(points))
 	}
-	return rate, true
+	return mean, true
 }

@@ -173,7 +173,8 @@ type SimCluster struct {
 	live      *node.LiveSet
 	Snapshot  *node.Snapshot
 	Metrics   *Metrics
-	routing   bool // count requests per route, which is slow
+	pages     map[string]node.PageTally // per second, by node
+	routing   bool                      // count requests per route, which is slow
 }
 
 // NewSimCluster returns a simulated cluster with a front named "lb" and a farm named "web".
@@ -226,6 +227,36 @@ func (s *SimCluster) SetTraffic(front, farm string, requests, errors float64, wa
 	return &n.Traffic[len(n.Traffic)-1]
 }
 
+// SetPages sets the pages per second that the front's clients get from the farm web. The slow ones
+// take the given time, and the others their usual 50 ms.
+func (s *SimCluster) SetPages(pages, slow uint64, took time.Duration) *SimCluster {
+	return s.SetPagesAt("lb", pages, slow, took)
+}
+
+// SetPagesAt is like SetPages for the named front or member.
+func (s *SimCluster) SetPagesAt(name string, pages, slow uint64, took time.Duration) *SimCluster {
+	usual, level := uint64(node.LevelOf(50*time.Millisecond)), uint64(node.LevelOf(took))
+	if s.pages == nil {
+		s.pages = map[string]node.PageTally{}
+	}
+	s.pages[name] = node.PageTally{
+		Pages: pages, Timed: pages, Compared: pages, Slow: slow,
+		Levels: slow*level + (pages-slow)*usual, SlowLevels: slow * level, UsualLevels: slow * usual,
+	}
+	return s
+}
+
+// announcePages adds a second of pages to the totals in the beats.
+func (s *SimCluster) announcePages() {
+	for name, t := range s.pages {
+		n := s.Node(name)
+		if n.Pages == nil {
+			n.Pages = []node.PageCount{{PageSource: node.PageSource{Farm: "web", IsMember: len(n.Services) > 0}, Series: 1, IsNew: true}}
+		}
+		n.Pages[0].Add(t)
+	}
+}
+
 func (s *SimCluster) SetDown(name, why string) {
 	v := &s.Node(name).Services[0]
 	v.Ready, v.Why = why == "", why
@@ -240,6 +271,7 @@ func (s *SimCluster) Advance(seconds int) *SimCluster {
 				n.Heard = s.Now
 			}
 		}
+		s.announcePages()
 		s.Snapshot = node.NewSnapshot(node.Parts{Taken: s.Now, Self: FixtureID(1), Nodes: s.Nodes, Physicals: s.Physicals, Farms: s.farms, HighWater: 8, Live: s.live})
 		if s.routing {
 			s.recordRequests()

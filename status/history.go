@@ -6,10 +6,12 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
+	"backhand/status/history"
 )
 
 // The history covers 15 minutes in 10-second steps, and the last minute of each member.
@@ -24,12 +26,14 @@ const (
 	outageEcho = 3 * sampleInterval / 2
 )
 
-// History records events, 15 minutes of each farm and host, and one minute of each member for the
-// status page. It is held in memory and has the same size limits as a [View].
-// [History.ResumeEvents] lets its owner store events. It is safe for concurrent use.
+// History samples the cluster. In memory it holds the events, 15 minutes of each farm and one minute
+// of each member, with the same size limits as a [View]. [History.ResumeEvents] and [History.KeepIn]
+// let its owner store the events and the longer past. It is safe for concurrent use.
 type History struct {
 	src            Source
 	requestMetrics *requestMetrics
+	store          *history.Store
+	slowFarms      atomic.Pointer[[]string] // see IsSlow
 
 	mu            sync.Mutex
 	events        eventLog
@@ -44,6 +48,9 @@ type History struct {
 	hosts         map[node.ID]*hostHistory
 	routes        map[string]*routeHistory
 	denied        map[string]*counterRate // by farm; see Observation.isDenied
+	speeds        map[string]*farmSpeed
+	pageCounts    pageCounts
+	step          *history.Record // the unfinished one; may be nil
 
 	causes      []trackedCause
 	outages     map[causeKey]*Event // open events of causes
@@ -58,6 +65,7 @@ type History struct {
 // historyPoint summarizes one step for a farm or the cluster.
 type historyPoint struct {
 	requests, errors, p50, p99 float32
+	utilization                float32
 	minAvailable               int32
 	worstLevel                 int8
 }
@@ -85,6 +93,10 @@ type memberHistory struct {
 	flow                        memberFlow
 	timeline                    []byte
 	failures                    []Failure // newest first
+
+	workers          slidingWindow // see recordWorkers
+	mostWorkers      [2]float64    // since mostWorkersSince, and in the period before
+	mostWorkersSince time.Time
 
 	condition      Condition
 	conditionSince time.Time
@@ -170,6 +182,9 @@ func (h *History) Run(ctx context.Context) {
 		next := time.Now().Truncate(sampleInterval).Add(sampleInterval)
 		select {
 		case <-ctx.Done():
+			h.mu.Lock()
+			h.endStep()
+			h.mu.Unlock()
 			return
 		case <-time.After(time.Until(next)):
 			s, info := h.src()
@@ -195,6 +210,7 @@ func (h *History) recordSample(s *node.Snapshot, info *Info, now time.Time) {
 		h.firstSampleAt, h.lastSampleAt = now, now.Add(-sampleInterval)
 		h.members, h.outages = map[memberKey]*memberHistory{}, map[causeKey]*Event{}
 		h.hosts, h.denied = map[node.ID]*hostHistory{}, map[string]*counterRate{}
+		h.speeds, h.pageCounts = map[string]*farmSpeed{}, pageCounts{}
 	}
 	elapsed := now.Sub(h.lastSampleAt)
 	if s.Clock(now).Before(now) || elapsed < sampleInterval/2 {
@@ -212,13 +228,15 @@ func (h *History) recordSample(s *node.Snapshot, info *Info, now time.Time) {
 	if c := info.Copies; c != nil && h.copiesInOutage.advanceTo(c.InOutage) > 0 {
 		h.copySentAt = now
 	}
-	h.recordHosts(cs, ahead)
+	h.recordHosts(cs)
 	h.recordConditions(cs)
 	h.recordRoutes(info.Routes, elapsed.Seconds())
 	for farm, total := range h.requestMetrics.deniedByFarm() {
 		h.denied[farm] = cmp.Or(h.denied[farm], new(counterRate))
 		h.denied[farm].record(total, elapsed.Seconds())
 	}
+	pages := h.pageCounts.advance(cs)
+	h.recordSpeeds(cs, pages, elapsed)
 	h.recordFarms(cs, elapsed)
 	h.causes = cs.causes()
 	if level := cs.verdict(h.causes).Level; level != h.level || h.levelSince.IsZero() {
@@ -229,6 +247,7 @@ func (h *History) recordSample(s *node.Snapshot, info *Info, now time.Time) {
 	}
 	h.recordOutages(cs)
 	h.recordPoints(cs, ahead)
+	h.recordStep(cs, pages, elapsed)
 }
 
 // recordMemberLoad records a member's requests, errors and busy slots since the previous sample,
@@ -261,6 +280,9 @@ func (h *History) recordMemberLoad(m *memberStatus, seconds float64, ahead int) 
 	}
 	if s := m.member.Service; s != nil && (p.served.advanceTo(s.Served) > 0 || s.Completions > 0) {
 		p.completedAt = h.lastSampleAt
+	}
+	if m.farmStatus != nil && m.member.Answers() && !m.hasOutdatedLoad() && m.farmStatus.spell == nil {
+		p.recordWorkers(m.member.Service, h.lastSampleAt)
 	}
 	bad := max(failureRate, w.errorRate)
 	p.results = appendBounded(p.results, tally{max(w.requestRate, bad), bad}, int(changeWindow/sampleInterval))
@@ -316,6 +338,7 @@ func (h *History) recordPoints(cs *clusterStatus, ahead int) {
 		farms[f.name] = addPoint(h.farmPoints[f.name], ahead, historyPoint{
 			requests: float32(f.traffic.Requests), errors: float32(f.traffic.Errors), minAvailable: int32(f.availableMembers),
 			p50: float32(f.traffic.Wait(0.5).Seconds()), p99: float32(f.traffic.Wait(0.99).Seconds()),
+			utilization: float32(*cmp.Or(f.utilization, new(0.0))),
 		})
 	}
 	h.farmPoints = farms
@@ -355,13 +378,6 @@ func baselineMedian(points []historyPoint, value func(historyPoint) float32) flo
 	all := mapPoints(points, value)
 	slices.Sort(all)
 	return float64(all[len(all)/2])
-}
-
-// baselineP99 returns a farm's usual p99, or 0. It ignores outages, because errors are often quick.
-func baselineP99(points []historyPoint) float64 {
-	isOutage := func(p historyPoint) bool { return p.errors > criticalErrorRatio*p.requests }
-	working := slices.DeleteFunc(slices.Clone(points), isOutage)
-	return baselineMedian(working, func(p historyPoint) float32 { return p.p99 })
 }
 
 func mapPoints[T any](points []historyPoint, value func(historyPoint) T) []T {

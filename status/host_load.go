@@ -3,7 +3,6 @@ package status
 import (
 	"cmp"
 	"maps"
-	"slices"
 	"time"
 
 	"backhand/gossip/node"
@@ -31,7 +30,7 @@ const (
 type hostHistory struct {
 	lastSampleAt time.Time
 	cpu          slidingWindow // the share of the CPUs in use
-	points       []LoadPoint   // oldest first; the last is the current step
+	requestCPUs  slidingWindow // see countRequestCPUs
 
 	hasOtherWork bool
 	otherWorkAt  time.Time // when other work last began or ended
@@ -44,12 +43,8 @@ type hostHistory struct {
 // job identifies the cause of other work; see [node.OtherWork].
 type job struct{ kind, unit string }
 
-// LoadPoint holds a host's highest load average and CPU use in one step.
-type LoadPoint struct{ Load, CPU float32 }
-
-// recordHosts samples the load of each node, and adds the events for joins and other work. The
-// sample is ahead steps after the previous one.
-func (h *History) recordHosts(cs *clusterStatus, ahead int) {
+// recordHosts samples the load of each node, and adds the events for joins and other work.
+func (h *History) recordHosts(cs *clusterStatus) {
 	var joined []*memberStatus
 	for _, s := range cs.firstMembersOfNodes() {
 		n := s.member.Node
@@ -62,7 +57,7 @@ func (h *History) recordHosts(cs *clusterStatus, ahead int) {
 			}
 		}
 		p.lastSampleAt = cs.now
-		p.recordLoad(s, ahead)
+		p.recordLoad(s, cs.snapshot.OtherWork(n.ID).Share)
 		p.recordOtherWork(&h.events, n.Name, cs.snapshot.OtherWork(n.ID), cs.now)
 	}
 	maps.DeleteFunc(h.hosts, func(_ node.ID, p *hostHistory) bool {
@@ -93,23 +88,14 @@ func (e memberEntry) hasHostMetrics() bool {
 	return n != nil && !n.Untrusted && !e.hasOutdatedLoad()
 }
 
-// recordLoad adds a sample that is ahead steps after the previous one.
-func (p *hostHistory) recordLoad(s *memberStatus, ahead int) {
-	var point LoadPoint
-	if s.hasHostMetrics() {
-		p.cpu.add(1 - FiniteOrZero(s.member.Node.Stats.CPUIdle))
-		point = LoadPoint{float32(FiniteOrZero(s.member.Node.Stats.Load1)), float32(p.cpu.mean())}
-	} else {
-		p.cpu = slidingWindow{}
+// recordLoad adds a sample in which other work took the given share of the host.
+func (p *hostHistory) recordLoad(s *memberStatus, other float64) {
+	if !s.hasHostMetrics() {
+		p.cpu, p.requestCPUs = slidingWindow{}, slidingWindow{}
+		return
 	}
-	if len(p.points) == 0 {
-		ahead = 1
-	}
-	for range min(ahead, MaxHistorySteps) {
-		p.points = appendBounded(p.points, LoadPoint{}, MaxHistorySteps)
-	}
-	last := &p.points[len(p.points)-1]
-	*last = LoadPoint{max(last.Load, point.Load), max(last.CPU, point.CPU)}
+	p.cpu.add(1 - FiniteOrZero(s.member.Node.Stats.CPUIdle))
+	p.requestCPUs.add(countRequestCPUs(s.member.Node, other))
 }
 
 // recordOtherWork keeps an event for each job on the named host.
@@ -188,21 +174,6 @@ func (cs *clusterStatus) fillHost(h *Host, id node.ID) {
 
 // CPUShare returns the share of the CPUs in use. Without a mean, it is the value of the last beat.
 func (h *Host) CPUShare() float64 { return *cmp.Or(h.CPUUsed, new(1-h.CPUIdle)) }
-
-// LoadPoints returns the last 15 minutes of the node with the given Row.ID. h may be nil.
-func (h *History) LoadPoints(id string) []LoadPoint {
-	if h == nil {
-		return nil
-	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	for key, p := range h.hosts {
-		if key.String() == id {
-			return slices.Clone(p.points)
-		}
-	}
-	return nil
-}
 
 // OtherWorkChanges returns when other work last began or ended on each node, by its Row.ID. h may be
 // nil.

@@ -60,7 +60,7 @@ func TestEveryOutputShowsABatchJob(t *testing.T) {
 		status.WantTexts(t, "another host", mapLine(s, t, "", "www1"), "requests use 25% free 75% 20/s · load 0.50 · CPU 7%")
 		status.WantTexts(t, "the page", getPage(s, ""), "<h1>"+status.HealthyHeadline+"</h1>")
 		status.WantTexts(t, "the table", getPage(s, "?as=table"), reason+"</small><td>web<td>6.25<td>100%<td>25%<td>0.0 s")
-		status.WantTexts(t, "the details", getPage(s, "?member=www2"), "Load in the last 15 minutes, at most 6.25")
+		status.WantTexts(t, "the timeline", getPage(s, "?member=www2"), ">backup.service</text>", "www2 was busy with other work: backup.service took its CPUs.")
 		status.WantTexts(t, "the terminal", terminalOf(s, t), "STATE LOAD CPU MEM", "www2 web up 6.25 100% 25%", reason)
 		status.WantTexts(t, "the JSON", strings.Join(strings.Fields(getPage(s, "view.json")), ""),
 			`"other_work":true,"other_work_share":1,"other_work_kind":"cpu","other_work_unit":"backup.service"`)
@@ -128,12 +128,6 @@ func TestEachJobKeepsItsEvent(t *testing.T) {
 		!strings.Contains(lines[1], "s): busy with other work: logship.service") {
 		t.Errorf("the events are %q", lines)
 	}
-}
-
-func TestLoadChartCoversFifteenMinutes(t *testing.T) {
-	s := status.NewSimCluster(1).SetHost("www1", 9, 0).Advance(20).SetHost("www1", 3, 0).Advance(14 * 60)
-	status.WantTexts(t, "the details", getPage(s, "?member=www1"), "at most 9.00")
-	status.WantTexts(t, "the later details", getPage(s.Advance(70), "?member=www1"), "at most 3.00")
 }
 
 func TestEventsOfJoins(t *testing.T) {

@@ -58,11 +58,17 @@ type Info struct {
 	// History is the result of [Metrics.History]. It may be nil.
 	History *History
 
+	// StoredEvents returns the events that had not ended before a time, in the order of their IDs.
+	// If it is nil, a [Timeline] has only those of History.
+	StoredEvents func(since time.Time) []Event
+
 	// Viewer is the client's address. The handler sets it.
 	Viewer string
 
 	// Hide, if not nil, redacts the finished view.
 	Hide func(View) View
+	// HideText, if not nil, redacts a name before the history stores it.
+	HideText func(string) string
 }
 
 // Route describes a configured route and its counters.

@@ -66,6 +66,7 @@ func NewMetrics(src Source) *Metrics { return newMetrics(src, time.Now) }
 func newMetrics(src Source, now func() time.Time) *Metrics {
 	m := &Metrics{registry: prometheus.NewRegistry(), requestMetrics: newRequestMetrics(), faults: newFaultCollector(now), clientSamples: new(clientSamples)}
 	m.history = &History{src: src, requestMetrics: m.requestMetrics}
+	m.history.KeepIn(func() string { return "" })
 	m.registry.MustRegister(
 		m.requestMetrics,
 		m.faults,

@@ -84,7 +84,7 @@ func (u *alertingMetrics) collect(e *metricEmitter, cs *clusterStatus) {
 		}
 	}
 	for _, f := range cs.farms {
-		u.collectFarm(e, f.newFarmFigures(nil), f.hasRoute)
+		u.collectFarm(e, f.newFarmFigures(nil, cs.now), f.hasRoute)
 		e.gauge(u.abandoned, f.traffic.Abandoned, human.Printable(f.name))
 	}
 	emitted := 0

@@ -54,8 +54,8 @@ func TestHostNarrowsThePage(t *testing.T) {
 	s.Info.History.Add(status.Event{At: s.Now, Member: "www1", State: "reload"})
 	s.Info.History.Add(status.Event{At: s.Now, Member: "www3", State: "upgrade"})
 	page := getPage(s.Advance(1), "?member=www3")
-	status.WantTexts(t, "the page", page, "</b> upgrade", `data-route="/"`, "more values")
-	wantNoTexts(t, "the page", page, "</b> reload", `data-farm="wiki"`, `data-route="wiki`, "CPU speed")
+	status.WantTexts(t, "the page", page, "<b>Upgrade</b>", `data-route="/"`, "more values")
+	wantNoTexts(t, "the page", page, "<b>Reload</b>", `data-farm="wiki"`, `data-route="wiki`, "CPU speed")
 	status.WantTexts(t, "all values", getPage(s, "?member=www3&all=values"), "CPU speed")
 }
 

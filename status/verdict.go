@@ -52,7 +52,7 @@ type Cause struct {
 	Page  string   `json:"page,omitempty"`
 	// LaterPage is the farm's [PageProblem.LaterPage]. It is empty if the alert is about an outage.
 	LaterPage string `json:"later_page,omitempty"`
-	// Diagnosis is set for the first cause of a farm that fails or hangs: "host", "release", "shared",
+	// Diagnosis is set for the first cause of a farm that fails, hangs or is slow: "host", "release", "shared",
 	// "overload", "limit", "maintenance" or "unclear".
 	Diagnosis string `json:"diagnosis,omitempty"`
 	// Explanation words the diagnosis, or is the problem of the finding. Remedy is empty if the
@@ -69,11 +69,8 @@ const (
 	allErrorRatio       = 0.98
 	warningUtilization  = 0.85
 	minMaintenanceRatio = 0.25 // of all requests
-	slowP99Factor       = 3    // times the baseline p99
-	minSlowP99Seconds   = 0.1  // users do not notice less
-	minSlowRequests     = 5    // per rateWindow; on a quiet site, the p99 is a single request
 	lowTrafficRatio     = 1.0 / 3
-	minSignificantRate  = 5    // requests per second; below this, percentiles and dips are noise
+	minSignificantRate  = 5    // requests per second; below this, dips are noise
 	IdleRequestRate     = 0.05 // announced rates approach 0 gradually
 	MaxSnapshotAge      = 3 * time.Second
 
@@ -312,6 +309,11 @@ func (cs *clusterStatus) clusterCauses() (all []trackedCause) {
 		c.Alert = AlertMember
 		all = append(all, c)
 	}
+	if lost := filterByCondition(cs.watchOnlyNodes, Lost); len(lost) > 0 {
+		c := cs.unavailableCause(causeKey{kind: causeMembersUnavailable}, lost, "hosts")
+		c.Alert = AlertMember
+		all = append(all, c)
+	}
 	all = append(all, cs.drainedFrontsCause()...)
 	// A route that turns away a few clients, such as crawlers, is not maintenance.
 	if m := &cs.maintenance; m.traffic.Requests > minMaintenanceRatio*cs.requestRate {
@@ -429,17 +431,12 @@ func (cs *clusterStatus) farmCauses(f *farmStatus) (all []trackedCause) {
 		all = append(all, c)
 	} else if f.info != nil && f.info.IsStalled(cs.now) {
 		all = append(all, warning(causeStalledFarm, "Requests to "+name+" are waiting", "", "no page has arrived for some seconds"))
-	} else if !isBusy && f.isNearCapacity() {
+	} else if !isBusy && f.isNearCapacity() && (f.spell == nil || cs.findOverload(f) != nil) {
 		all = append(all, warning(causeNearCapacity, name+" is near capacity", name+" was recently near capacity",
 			FormatPercent(*f.utilization)+" busy"))
 	}
-	if p99 := f.traffic.Wait(0.99).Seconds(); p99 > minSlowP99Seconds && f.traffic.Requests >= minSignificantRate {
-		baseline := baselineP99(cs.history.farmPoints[f.name])
-		quantile := min(0.99, 1-minSlowRequests/(f.traffic.Requests*rateWindow.Seconds()))
-		if baseline > 0 && f.traffic.Wait(quantile).Seconds() > slowP99Factor*baseline {
-			all = append(all, warning(causeSlowFarm, name+" is slow", name+" was recently slow",
-				"p99 is "+FormatLatency(p99)+", usually "+FormatLatency(baseline)))
-		}
+	if f.spell != nil {
+		all = append(all, f.slowCause())
 	}
 	return all
 }

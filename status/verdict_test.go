@@ -74,8 +74,8 @@ func TestVerdict(t *testing.T) {
 			s.Node("lb").Traffic = nil
 		}, "2 Requests to web are hanging | www1, www2, www3: all slots are in use"},
 		{
-			"slow responses", func(s *SimCluster) { s.SetTraffic("lb", "web", 60, 0, time.Second) },
-			"1 Visitors are served, but web is slow | web: p99 is 1.1 s, usually 50 ms",
+			"slow responses", func(s *SimCluster) { s.SetPages(60, 60, time.Second) },
+			"1 Visitors are served, but web is slow | web: pages take 1.0 s, usually 50 ms",
 		},
 		{
 			"requests arrive but few complete", func(s *SimCluster) { s.SetTraffic("lb", "web", 2, 0, usual) },
@@ -98,21 +98,6 @@ func TestVerdict(t *testing.T) {
 				t.Errorf("\n got %s\nwant %s", got, tt.want)
 			}
 		})
-	}
-}
-
-func TestQuickErrorsAreNotTheUsualLatency(t *testing.T) {
-	for wait, want := range map[time.Duration]string{
-		time.Second:     "0 " + healthyHeadline,
-		5 * time.Second: "1 Visitors are served, but web is slow",
-	} {
-		s := NewSimCluster(3)
-		s.SetTraffic("lb", "web", 60, 0, time.Second)
-		s.Advance(150).SetTraffic("lb", "web", 60, 20, 20*time.Millisecond) // only files succeed
-		s.Advance(400).SetTraffic("lb", "web", 60, 0, wait)
-		if got := VerdictSummary(s.Advance(60).View()); !strings.HasPrefix(got, want) {
-			t.Errorf("responses take %v after the outage: got %q, want %q", wait, got, want)
-		}
 	}
 }
 
@@ -231,18 +216,5 @@ func TestFaultThatContinuesIsNotAlsoReportedAsEnded(t *testing.T) {
 	cs := &clusterStatus{now: Now, info: &Info{}, history: &History{}}
 	if v := cs.verdict([]trackedCause{ongoing, ended}); len(v.Causes) != 1 || !v.Causes[0].Until.IsZero() {
 		t.Errorf("got %+v, want one ongoing cause", v.Causes)
-	}
-}
-
-func TestFewSlowRequestsOnAQuietSiteAreNoWarning(t *testing.T) {
-	s := NewSimCluster(3)
-	s.SetTraffic("lb", "web", 10, 0, 50*time.Millisecond)
-	s.Advance(150).SetTraffic("lb", "web", 10, 0, 50*time.Millisecond).Waits[node.WaitBucket(time.Second)] = 3
-	if v := s.Advance(2).View().Verdict; v.Level != finding.LevelWell {
-		t.Errorf("3 slow requests: got %+v", v)
-	}
-	s.Node("lb").Traffic[0].Waits[node.WaitBucket(time.Second)] = 10
-	if v := s.Advance(2).View().Verdict; !strings.Contains(v.Text, "slow") {
-		t.Errorf("10 slow requests: got %+v", v)
 	}
 }

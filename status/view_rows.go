@@ -21,8 +21,9 @@ type Row struct {
 	Address   string `json:"address"`
 	Self      bool   `json:"self"`
 	Physical  bool   `json:"physical"`
-	Direct    bool   `json:"direct"`    // the agent only sends beats; Address is the origin's
-	Untrusted bool   `json:"untrusted"` // unauthenticated; see node.Node.Untrusted
+	Direct    bool   `json:"direct"`               // the agent only sends beats; Address is the origin's
+	WatchOnly bool   `json:"watch_only,omitempty"` // see node.Node.IsWatchOnly
+	Untrusted bool   `json:"untrusted"`            // unauthenticated; see node.Node.Untrusted
 	State     State  `json:"state"`
 	Why       string `json:"why,omitempty"`
 	Candidate bool   `json:"candidate"` // in the initial candidate list of the farm's chains
@@ -93,6 +94,8 @@ type Host struct {
 	SendLate     float64 `json:"send_late_seconds"`
 	Dispatched   float64 `json:"dispatched_per_second"`
 	DiskFull     bool    `json:"disk_full,omitempty"` // see node.Node.DiskFull
+	DiskUsed     float64 `json:"disk_used,omitempty"` // of the fullest disk; see node.Disk
+	DiskPath     string  `json:"disk_path,omitempty"`
 
 	// Sent has the recent requests of the node's own clients.
 	Sent []FarmRate `json:"sent,omitempty"`
@@ -183,6 +186,7 @@ func (r *Row) fillNode(n *node.Node, age time.Duration) {
 	r.Address = formatNodeAddress(n.Addr, n.TLS)
 	r.Direct = n.AnnounceOnly
 	r.Untrusted = n.Untrusted
+	r.WatchOnly = n.IsWatchOnly()
 	r.Labels = newLabels(n.Labels)
 	r.Version = human.Printable(n.Release)
 	r.Host = newHost(n, age)
@@ -195,6 +199,7 @@ func newHost(n *node.Node, age time.Duration) *Host {
 		CPUIdle: FiniteOrZero(n.Stats.CPUIdle), Pressure: FiniteOrZero(n.Stats.Pressure),
 		MemTotal: n.Stats.MemTotal, MemAvailable: n.Stats.MemAvailable,
 		SendLate: n.Stats.SendLate.Seconds(), Dispatched: FiniteOrZero(n.Stats.Dispatched), DiskFull: n.DiskFull,
+		DiskUsed: FiniteOrZero(n.Stats.Disk.Used), DiskPath: human.Printable(n.Stats.Disk.Path),
 	}
 }
 

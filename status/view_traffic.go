@@ -22,8 +22,8 @@ type FarmFigures struct {
 	Candidates int      `json:"candidates"`
 	CanServe   int      `json:"can_serve"` // candidates that are live and reachable
 	Busy       *float64 `json:"busy"`      // their utilization; nil if unknown
-	// Spare is how many of them could fail, largest first, with the rest staying below 95%
-	// utilization. It is nil if unknown.
+	// Spare is how many of them could fail, largest first, with the rest staying below 75%
+	// utilization. It is the lowest of the last five minutes, and nil if unknown.
 	Spare     *int    `json:"spare"`
 	Series    Series  `json:"series"`
 	Abandoned float64 `json:"abandoned_per_second,omitempty"` // see View.Abandoned
@@ -62,7 +62,7 @@ func (cs *clusterStatus) fillView(v *View) {
 	v.Events = history.events.newestFirst(cs.now)
 	v.AllFarms, v.Outlook = make([]FarmFigures, 0, len(cs.farms)), cs.riskFindings()
 	for _, f := range cs.farms {
-		v.AllFarms = append(v.AllFarms, f.newFarmFigures(history.farmPoints[f.name]))
+		v.AllFarms = append(v.AllFarms, f.newFarmFigures(history.farmPoints[f.name], cs.now))
 	}
 	v.Rows, v.Omitted = make([]Row, 0, len(cs.members)), len(cs.allMembers)-len(cs.members)
 	for i := range cs.members {
@@ -73,12 +73,12 @@ func (cs *clusterStatus) fillView(v *View) {
 	}
 }
 
-func (f *farmStatus) newFarmFigures(points []historyPoint) FarmFigures {
+func (f *farmStatus) newFarmFigures(points []historyPoint, now time.Time) FarmFigures {
 	out := FarmFigures{
 		Name: human.Printable(f.name), Label: LabelSites(f.sites, ""), Rate: f.traffic.Requests, Errors: f.traffic.Errors,
 		Abandoned: f.traffic.Abandoned,
 		P50:       f.traffic.Wait(0.5).Seconds(), P99: f.traffic.Wait(0.99).Seconds(),
-		Members: f.memberCount(), CanServe: f.availableMembers, Busy: f.utilization, Spare: f.spareMembers,
+		Members: f.memberCount(), CanServe: f.availableMembers, Busy: f.utilization, Spare: f.steadySpare(now),
 		Series: Series{
 			Requests: mapPoints(points, func(p historyPoint) float32 { return p.requests }),
 			Errors:   mapPoints(points, func(p historyPoint) float32 { return p.errors }),
@@ -146,8 +146,8 @@ func (cs *clusterStatus) riskFindings() []finding.Finding {
 		case f.availableMembers == 1 && f.memberCount() > 1:
 			add(finding.Spare, finding.LevelLook, fmt.Sprintf("only 1 of the %d members of %s is available", f.memberCount(), f.name),
 				"bring another member back into service")
-		case hang != "", f.diagnosis.code == diagnosisShared: // more members would not help
-		case f.utilization != nil && *f.spareMembers == 0 && (f.availableMembers > 1 || *f.utilization > warningUtilization):
+		case hang != "", f.diagnosis.code == diagnosisShared, f.spell != nil && f.hasMisleadingLoad(): // more members would not help
+		case f.utilization != nil && f.spareMembers != nil && *f.spareMembers == 0 && (f.availableMembers > 1 || *f.utilization > warningUtilization):
 			add(finding.Spare, finding.LevelLook, fmt.Sprintf("%s is %s busy and cannot afford to lose its largest member",
 				f.name, FormatPercent(*f.utilization)),
 				"add a member, or raise capacity if the members can handle more concurrent requests")

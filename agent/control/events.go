@@ -71,3 +71,9 @@ func (c *Client) readEventFile(dialErr error) (stored eventlog.Contents, warning
 	stored.Interrupt()
 	return stored, warnings, nil
 }
+
+// History returns a part of the agent's history.
+func (c *Client) History(ctx context.Context, q status.TimelineQuery) (t status.Timeline, err error) {
+	err = c.Call(ctx, http.MethodPost, "/history", q, &t)
+	return t, err
+}

@@ -23,7 +23,7 @@ type host struct {
 	network  *crashableNetwork // nil unless the story crashes the host
 
 	// The remaining fields are set when the host starts.
-	origin    *fakeOrigin // on a host that is only a front, it stays idle and supplies the metrics
+	origin    *fakeOrigin // on a host that is no web server, it only supplies the metrics
 	agent     *agent.Agent
 	stopAgent context.CancelFunc
 	err       error // why the agent failed

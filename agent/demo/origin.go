@@ -19,14 +19,15 @@ import (
 // fakeOrigin is a simulated web server with fixed service times and a few worker slots. It also
 // supplies the load metrics of its simulated host.
 type fakeOrigin struct {
-	name          string
-	pageTime      time.Duration // per request other than a search, once it has a slot
-	addr          string
-	slots         chan struct{}
-	server        *http.Server
-	serving       sync.WaitGroup
-	shopBroken    atomic.Bool
-	lacksDatabase atomic.Bool
+	name           string
+	pageTime       time.Duration // per request other than a search, once it has a slot
+	addr           string
+	slots          chan struct{}
+	server         *http.Server
+	serving        sync.WaitGroup
+	shopBroken     atomic.Bool
+	lacksDatabase  atomic.Bool
+	awaitsDatabase atomic.Bool
 
 	mu        sync.Mutex
 	inFlight  int
@@ -40,6 +41,8 @@ const (
 	shopPath   = "/shop/"
 	searchPath = "/search/"
 	searchTime = 250 * time.Millisecond
+	// slowQueryTime is how long a page waits for a slow database. It needs no CPU, and so no slot.
+	slowQueryTime = 800 * time.Millisecond
 
 	originSlots      = 4
 	batchJobsPerCPU  = 3
@@ -81,6 +84,9 @@ func (t *fakeOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "the shop is broken on "+t.name, http.StatusInternalServerError)
 		return
 	}
+	if t.awaitsDatabase.Load() && !pace.Sleep(r.Context(), slowQueryTime) {
+		return
+	}
 	t.addInFlight(+1)
 	defer t.addInFlight(-1)
 	select {
@@ -101,12 +107,19 @@ func (t *fakeOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		t.name, html.EscapeString(r.URL.Path), html.EscapeString(r.Header.Get("X-Forwarded-For")))
 }
 
-// startBatchJob occupies all CPUs with other work, for good.
+// startBatchJob occupies all CPUs with other work.
 func (t *fakeOrigin) startBatchJob() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.updateAverages(time.Now())
 	t.batchJobs, t.busy = batchJobsPerCPU*originSlots, originSlots
+}
+
+func (t *fakeOrigin) endBatchJob() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.updateAverages(time.Now())
+	t.batchJobs = 0
 }
 
 // slowdown returns the number of processes that share a request's CPU, including the request.

@@ -102,6 +102,12 @@ func TestFrontScenes(t *testing.T) {
 			return slices.ContainsFunc(c.hosts[0].agent.View().Findings, isReported) &&
 				all.countAt("www1") > 0 && all.countFailed() == 0
 		},
+		func(results) bool {
+			isSpell := func(e status.Event) bool {
+				return e.State == status.EventStateSlow && strings.Contains(e.Why, "backup.service took the CPUs of db1")
+			}
+			return slices.ContainsFunc(c.hosts[0].agent.View().Events, isSpell)
+		},
 	}
 	if os.Getenv("BACKHAND_TEST") != "all" {
 		effects = effects[:2] // silence takes six seconds
@@ -170,8 +176,8 @@ func checkOutput(t *testing.T, out string, wants ...string) {
 	}
 }
 
-func TestFrontNarrationEndsWithinAMinute(t *testing.T) {
-	out := narrate(t, Options{Rate: 1, For: time.Minute}, func(scene int) results {
+func TestFrontNarration(t *testing.T) {
+	out := narrate(t, Options{Rate: 1, For: 80 * time.Second}, func(scene int) results {
 		return []results{
 			{{path: "/", member: "www3"}, {path: "/", member: "www4"}, {path: shopPath, member: "www3"}},
 			{
@@ -182,6 +188,7 @@ func TestFrontNarrationEndsWithinAMinute(t *testing.T) {
 			},
 			{{path: "/", member: "www1", took: time.Second}, {path: "/", failure: "502"}},
 			{{path: "/", member: "www1"}, {path: shopPath, member: "www3"}},
+			{{path: "/", member: "www1", took: time.Second}},
 		}[scene]
 	})
 	checkOutput(t, out,
@@ -190,6 +197,7 @@ func TestFrontNarrationEndsWithinAMinute(t *testing.T) {
 		"In 20s, www3's share of / went from 50% to 0%, and of /shop/ from 100% to 67%; 0 failed.",
 		"In 10s, www2 answered 0 of 2 requests; 1 failed, and the slowest took 1s.",
 		"In 14s, 0 of 2 requests failed, and www3, with its batch job, still got only 0% of /.",
+		"In 20s, the median page took 1s instead of 0s; 0 failed.",
 		"The cluster keeps running",
 	)
 }

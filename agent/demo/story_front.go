@@ -9,6 +9,7 @@ import (
 	"backhand/agent/internal/process/hostnet"
 	"backhand/gossip/node"
 	"backhand/gossip/pace"
+	"backhand/status"
 )
 
 const (
@@ -27,17 +28,19 @@ path = "/shop/" # no chain, so the default (auto) applies
 farm = "web"
 `
 
-// frontStory returns the story of one front and four web servers.
+// frontStory returns the story of one front, four web servers and a database host.
 func (c *cluster) frontStory() story {
 	hosts := []*host{{name: "lb1", ip: hostIP(0), isFront: true}}
 	for _, name := range []string{"www1", crashingHost, batchHost, "www4"} {
 		hosts = append(hosts, &host{name: name, ip: hostIP(len(hosts)), isServer: true})
 	}
 	crashing, batch, joining := hosts[2], hosts[3], hosts[4]
+	database := &host{name: "db1", ip: hostIP(len(hosts))}
+	hosts = slices.Insert(hosts, len(hosts)-1, database)
 	crashing.network = &crashableNetwork{Network: hostnet.System}
 	return story{
 		hosts: hosts, routes: frontRoutes,
-		intro: "Running a front (load balancer), lb1, and three web servers on loopback",
+		intro: "Running a front (load balancer), lb1, three web servers and a database host on loopback",
 		links: []link{{"classic chain", "/"}, {"default chain", shopPath}},
 		scenes: []scene{c.joinScene(joining), {
 			event:   "A batch job takes all CPUs of " + batch.name + ", so its load rises and its pages slow down",
@@ -59,10 +62,16 @@ func (c *cluster) frontStory() story {
 			start:    func(context.Context) { c.dropsMulticast.Store(true) },
 			describe: describeMulticastLoss,
 			conclude: func(context.Context) { c.printFindings() },
+		}, {
+			event:   "A backup takes all CPUs of " + database.name + ", so every page waits for the database",
+			command: "history", duration: 20 * time.Second,
+			start:    func(ctx context.Context) { c.slowDatabase(ctx, database) },
+			describe: describeSlowDatabase,
+			conclude: func(context.Context) { c.printSlowSpell() },
 		}},
 		outro: "The cluster keeps running, with the batch job on " + batch.name + " and without " +
 			crashing.name,
-		outroCommand: "events",
+		outroCommand: "history",
 	}
 }
 
@@ -96,6 +105,29 @@ func describeMulticastLoss(_, all results) string {
 	home, _ := all.splitByPath("/")
 	return fmt.Sprintf("%d of %d requests failed, and %s, with its batch job, still got only %d%% of /",
 		all.countFailed(), len(all), batchHost, home.percentAt(batchHost))
+}
+
+// slowDatabase runs a batch job on the database's host, and delays all pages until ctx is done.
+func (c *cluster) slowDatabase(ctx context.Context, database *host) {
+	database.origin.startBatchJob()
+	context.AfterFunc(ctx, database.origin.endBatchJob)
+	for _, h := range c.startedHosts() {
+		h.origin.awaitsDatabase.Store(true)
+		context.AfterFunc(ctx, func() { h.origin.awaitsDatabase.Store(false) })
+	}
+}
+
+func describeSlowDatabase(before, during results) string {
+	return fmt.Sprintf("the median page took %v instead of %v; %d failed", during.percentile(50), before.percentile(50), during.countFailed())
+}
+
+// printSlowSpell prints what the front's history says about the latest slow spell.
+func (c *cluster) printSlowSpell() {
+	front := c.hosts[0]
+	events := front.agent.View().Events
+	if i := slices.IndexFunc(events, func(e status.Event) bool { return e.State == status.EventStateSlow }); i >= 0 {
+		c.printf("   %s remembers: %s.", front.name, events[i].Why)
+	}
 }
 
 // printFindings prints the problems that the front has found.

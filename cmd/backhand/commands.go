@@ -16,6 +16,7 @@ func commandGroups() []commandGroup {
 			statusCommand(),
 			errorsCommand(),
 			topCommand(),
+			historyCommand(),
 			eventsCommand(),
 			deployCommand(),
 			drainCommand(),

@@ -81,7 +81,7 @@ func (p *eventPrinter) printStored(c *cli.Context) error {
 		fmt.Fprintln(c.App.ErrWriter, "warning:", w)
 	}
 	if !p.asJSON && !p.watch {
-		events = mergeDeploySteps(events)
+		events = status.MergeDeploySteps(events)
 	}
 	if !c.IsSet("since") {
 		events = lastEvents(events)

@@ -119,7 +119,7 @@ var (
 	})
 	Events = declare(Kind{
 		Name: "events",
-		Meaning: "Events cannot be saved in `state_dir`, or the event file was damaged or from a " +
+		Meaning: "Events or the history cannot be saved in `state_dir`, or the event file was damaged or from a " +
 			"newer release when the agent started.",
 		Fix: "Check disk space and permissions. See [event history](agent.md#event-history).",
 	})

@@ -25,6 +25,7 @@ const (
 // flow is the map: where requests enter, and how they divide among the web servers.
 type flow struct {
 	Fronts   truncatedList[*mapHost] // the hosts that serve no farm
+	Watched  truncatedList[*mapHost] // those that have no clients either
 	Entries  string                  // names the web servers that have clients of their own
 	Hosts    []*mapHost
 	Small    []*mapHost // the other web servers of a large cluster
@@ -34,9 +35,13 @@ type flow struct {
 
 // Flow returns the map for the selected site or route.
 func (p page) Flow() (f flow) {
-	var fronts, entries []*mapHost
+	var fronts, watched, entries []*mapHost
 	var rows []*status.Row
 	for _, h := range p.groupByHost() {
+		if h.rows[0].WatchOnly {
+			watched = append(watched, h)
+			continue
+		}
 		if h.isFront() {
 			fronts = append(fronts, h)
 			continue
@@ -50,7 +55,7 @@ func (p page) Flow() (f flow) {
 	counts, basis := p.countFlow(rows)
 	f.Basis, f.Entries = basis, nameHosts(entries)
 	setShares(f.Hosts, counts)
-	for _, h := range slices.Concat(fronts, f.Hosts) {
+	for _, h := range slices.Concat(fronts, watched, f.Hosts) {
 		// Sessions, chains that ignore the load, and faults elsewhere keep such a host in use.
 		isAvoided := h.Share != "" && h.share < 0.5/float64(len(f.Hosts)) &&
 			slices.ContainsFunc(h.rows, func(r *status.Row) bool { return r.Avoided })
@@ -61,6 +66,10 @@ func (p page) Flow() (f flow) {
 		slices.SortStableFunc(fronts, byUrgency)
 	}
 	f.Fronts = truncateList(fronts, maxShownFronts, p.Options, "fronts")
+	if len(watched) > maxFlowHosts {
+		slices.SortStableFunc(watched, byUrgency)
+	}
+	f.Watched = truncateList(watched, maxFlowHosts, p.Options, "watched")
 	f.HasTiles = len(f.Hosts) > maxFlowHosts
 	if f.HasTiles {
 		shortenNames(f.Hosts)
@@ -115,6 +124,9 @@ func (p page) countFlow(rows []*status.Row) (map[*status.Row]float64, string) {
 		sum += n
 	}
 	when := " in the last " + cell.FormatRoughDuration(over)
+	if p.past != nil {
+		when, onlyFromHere = " at that time", false
+	}
 	switch {
 	case sum < 0.5 && onlyFromHere:
 		return nil, here + " has sent no request" + when + ", and cannot count those of other fronts"

@@ -78,6 +78,9 @@ type handler struct {
 	pageTemplate func() (*template.Template, error) // parses on first use; an error would be a bug
 	endpoints    map[string]http.HandlerFunc
 
+	timelines historyCache[status.Timeline]
+	pasts     historyCache[status.Past]
+
 	mu         sync.Mutex
 	cachedView *cachedView
 }
@@ -166,7 +169,7 @@ func (h *handler) loadView(shared bool) *cachedView {
 	if now := h.cfg.Now(); !shared || h.cachedView == nil || now.Sub(h.cachedView.createdAt) >= viewCacheTTL {
 		s, info := h.cfg.Source()
 		v := newCachedView(status.NewView(s, info, now), h.cfg.Prefix)
-		v.createdAt, v.history, v.configuredRoutes = now, info.History, info.Routes
+		v.createdAt, v.history, v.configuredRoutes, v.info = now, info.History, info.Routes, info
 		h.cachedView = v
 	}
 	return h.cachedView
@@ -176,6 +179,7 @@ func (h *handler) newPage(r *http.Request) page {
 	q := r.URL.Query()
 	p := page{cachedView: h.loadView(q.Has("live")), Options: parsePageOptions(q), Viewer: describeClient(r), CanExplain: h.cfg.Explain != nil}
 	p.IsTunneled = isLoopbackHost(r.Host)
+	h.readHistory(&p, q.Get("live") == "poll")
 	// A poll would give another random choice each second.
 	if p.CanExplain && p.Options.ExplainURL != "" && q.Get("live") != "poll" {
 		p.Explanation = h.cfg.Explain.explainInput(p.Options.ExplainURL, cmp.Or(p.findDefaultSite(r.Host), r.Host), r)

@@ -167,7 +167,7 @@ func (p page) describe(h *mapHost, otherWorkAt time.Time, isAvoided bool) {
 			h.Holds = append(h.Holds, a.Address)
 		}
 	}
-	isStandby := h.isFront() && h.Condition == status.Well && len(p.SharedAddresses) > 0 && len(h.Holds) == 0 && !h.hasClients()
+	isStandby := h.isFront() && !first.WatchOnly && h.Condition == status.Well && len(p.SharedAddresses) > 0 && len(h.Holds) == 0 && !h.hasClients()
 	for tag, applies := range map[string]bool{
 		"this host": first.Self, "static": first.Physical, "untrusted": first.Untrusted, "standby": isStandby,
 		"zone " + first.Zone: first.Zone != "", "at " + first.Address: p.sharedNames[h.Name],
@@ -274,8 +274,19 @@ func (h *mapHost) Figures() string {
 	if m.OtherWork { // the mean lags behind the bar
 		cpu = status.FormatWholePercent(max(m.CPUShare(), 1-m.CPUIdle))
 	}
-	return status.FormatRate(rate) + "/s · load " + cell.LoadText(m) + " · CPU " + cpu + " · memory " + cell.MemoryText(m)
+	text := "load " + cell.LoadText(m) + " · CPU " + cpu + " · memory " + cell.MemoryText(m)
+	isWatchOnly := h.rows[0].WatchOnly
+	if m.DiskUsed >= minShownDiskUse || (isWatchOnly && m.DiskUsed > 0) {
+		text += " · disk " + status.FormatWholePercent(m.DiskUsed)
+	}
+	if isWatchOnly {
+		return text
+	}
+	return status.FormatRate(rate) + "/s · " + text
 }
+
+// minShownDiskUse is the share of a web server's fullest disk from which the map shows it.
+const minShownDiskUse = 0.8
 
 // hostBar shows what a host does. The CSS classes r, o and c give its parts in twentieths.
 type hostBar struct {

@@ -1,17 +1,10 @@
 package page
 
 import (
-	"slices"
-
 	"backhand/gossip/finding"
 	"backhand/gossip/text/human"
 	"backhand/status"
 )
-
-// isUnplanned reports whether the event is a failure rather than an operator action.
-func isUnplanned(e status.Event) bool {
-	return e.Who == "" && slices.Contains([]status.State{status.Down, status.Unreachable, status.Out, status.Stale, status.Unknown, status.State(status.Failing), status.EventStateErrors, status.EventStateHanging, "denied", "handshake"}, status.State(e.State))
-}
 
 // BannerLevel returns the level that colours the banner. Errors that have ended keep the verdict
 // critical for a moment, but a red banner would contradict its headline.

@@ -4,6 +4,7 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"time"
 
 	"backhand/gossip/node"
 	"backhand/gossip/text/human"
@@ -23,6 +24,8 @@ type pageOptions struct {
 	Member          string           // the member whose details are open
 	Address         string           // of that member, if several hosts have its name
 	Farm, Route     string           // to which the page is narrowed
+	Period          string           // of the timeline; see periods
+	Moment          string           // of the map, in Unix seconds; empty for now
 	ExplainURL      string
 	ExpandedList    string // name of the list to show in full
 	Refresh         string // seconds between reloads without JavaScript; "0" pauses all updates
@@ -37,7 +40,7 @@ const (
 func (c *pageOptions) fieldsByParam() map[string]*string {
 	return map[string]*string{
 		"as": &c.Layout, "sort": &c.Sort, "page": &c.TablePage, "only": (*string)(&c.ConditionFilter), "find": &c.Search, "member": &c.Member, "url": &c.ExplainURL,
-		"farm": &c.Farm, "route": &c.Route, "at": &c.Address, "all": &c.ExpandedList, "refresh": &c.Refresh,
+		"farm": &c.Farm, "route": &c.Route, "at": &c.Address, "all": &c.ExpandedList, "refresh": &c.Refresh, "period": &c.Period, "when": &c.Moment,
 	}
 }
 
@@ -62,12 +65,27 @@ func parsePageOptions(q url.Values) (c pageOptions) {
 	if !slices.Contains(cell.AllConditions(), c.ConditionFilter) {
 		c.ConditionFilter = ""
 	}
+	if findPeriod(c.Period).key != c.Period {
+		c.Period = ""
+	}
+	if c.moment().IsZero() {
+		c.Moment = ""
+	}
 	n, err := strconv.Atoi(c.Refresh)
 	c.Refresh = strconv.Itoa(n)
 	if err != nil || n < 0 || n > maxRefreshSeconds {
 		c.Refresh = ""
 	}
 	return c
+}
+
+// moment returns the time of the map, or zero for now.
+func (c pageOptions) moment() time.Time {
+	seconds, err := strconv.ParseUint(c.Moment, 10, 36)
+	if err != nil {
+		return time.Time{}
+	}
+	return time.Unix(int64(seconds), 0)
 }
 
 // IsTable reports whether the members are shown as a table.
@@ -77,6 +95,9 @@ func (c pageOptions) IsTable() bool { return c.Layout == "table" }
 func (c pageOptions) QueryWithout(name string) url.Values {
 	if name == "member" {
 		c.Address = ""
+	}
+	if name == "as" { // only the map has a past
+		c.Moment = ""
 	}
 	if name == "sort" || name == "only" || name == "find" {
 		c.TablePage = ""

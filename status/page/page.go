@@ -29,10 +29,10 @@ func parseTemplates() (*template.Template, error) {
 		"clock": cell.FormatTimeOfDay, "dns": cell.DescribeDNSAddresses, "holder": cell.HolderText, "join": strings.Join, "number": human.Count, "percent": status.FormatPercent, "plural": human.Plural, "rate": status.FormatRate,
 		"brief": status.ShortenName, "cells": renderCells, "span": status.FormatSeconds, "since": cell.FormatSince, "count": func(n int) string { return human.Count(uint64(n)) },
 
-		"bad": isUnplanned, "lasted": cell.DurationText, "place": timelinePath, "fault": finding.Finding.ProblemText, "forHow": cell.FindingAgeText,
+		"fault": finding.Finding.ProblemText, "forHow": cell.FindingAgeText,
 		"headline": cell.ModeSummary, "herd": cell.HerdingClass, "k": cell.RequestsPerBeatText, "stream": chainFunnel, "farm": cell.FarmLabel,
-		"room": spareCapacityText, "charts": farmFiguresCharts, "word": func(state string) string { return status.State(state).Label() }, "ends": cell.ExpiryText,
-		"breakable": breakAfterSeparators, "levels": levelTimelineChart, "bars": utilizationBars, "commands": suggestedCommands, "copies": cell.DescribeCopies,
+		"room": spareCapacityText, "ends": cell.ExpiryText,
+		"breakable": breakAfterSeparators, "bars": utilizationBars, "commands": suggestedCommands, "copies": cell.DescribeCopies,
 		"census": cell.ClusterSummary, "when": cell.TimeText, "capital": cell.Capitalize,
 	}).ParseFS(assets, "*.tmpl")
 	if err != nil {
@@ -50,6 +50,7 @@ type cachedView struct {
 	// A page reads the details of its selected member and route from the history, which may be nil.
 	history          *status.History
 	configuredRoutes []status.Route // correspond to status.View.Routes, whose names may be redacted
+	info             status.Info    // for the timeline
 
 	sharedNames map[string]bool // see findSharedNames
 
@@ -79,6 +80,10 @@ type page struct {
 	IsTunneled  bool // the viewer has asked a loopback address for the page
 	CanExplain  bool
 	Explanation *Explanation // nil unless requested
+
+	period   period
+	timeline *status.Timeline // nil if the disk is too slow
+	past     *status.Past     // nil unless the viewer has chosen a moment
 
 	templates *template.Template
 }
@@ -233,21 +238,6 @@ func (p page) WarningCount() int {
 	return len(p.Warnings) + len(slices.DeleteFunc(slices.Concat(p.Findings, p.Outlook), isInformation))
 }
 
-// RecentEvents returns ongoing events and those of the last 15 minutes.
-func (p page) RecentEvents() truncatedList[status.Event] {
-	list := slices.Clone(p.Events)
-	if p.Options.ExpandedList != "events" {
-		list = slices.DeleteFunc(list, func(e status.Event) bool {
-			return !e.Until.IsZero() && p.Now.Sub(e.Until) > status.MaxHistorySteps*status.StepDuration
-		})
-		slices.SortStableFunc(list, func(a, b status.Event) int {
-			return cmp.Compare(status.BoolToFloat(b.Until.IsZero()), status.BoolToFloat(a.Until.IsZero()))
-		})
-		list = list[:min(len(list), 6)]
-	}
-	return truncatedList[status.Event]{list, len(p.Events) - len(list)}
-}
-
 // FindingsAndWarnings returns findings, risks and configuration warnings, worst first.
 func (p page) FindingsAndWarnings() truncatedList[finding.Finding] {
 	all := slices.Concat(p.Findings, p.Outlook)
@@ -280,5 +270,8 @@ func Render(v status.View, query url.Values) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return page{cachedView: newCachedView(v, DefaultPrefix), Options: parsePageOptions(query), Viewer: v.Viewer}.render(tmpl)
+	p := page{cachedView: newCachedView(v, DefaultPrefix), Options: parsePageOptions(query), Viewer: v.Viewer}
+	p.info = status.Info{Cluster: v.Cluster, StoredEvents: func(since time.Time) []status.Event { return status.EventsSince(v.Events, since) }}
+	new(handler).readHistory(&p, false)
+	return p.render(tmpl)
 }

@@ -101,7 +101,7 @@ async function show() {
   for (const field of $$("[name=find]:not([type=hidden]), [name=url]:not([type=hidden])")) {
     if (field !== document.activeElement && differs(field.name)) field.value = query.get(field.name) ?? "";
   }
-  if (differs("route") || differs("farm")) $("#top").scrollIntoView({ block: "nearest" });
+  if (differs("route") || differs("farm") || differs("when")) $("#top").scrollIntoView({ block: "nearest" });
   else if (differs("member") || differs("at")) ($("#one h2") ?? host)?.focus();
 }
 
@@ -120,7 +120,7 @@ addEventListener("click", (e) => {
   const link = e.target.closest('a[href^="?"]');
   if (link && !(e.ctrlKey || e.metaKey || e.shiftKey || e.altKey)) {
     e.preventDefault();
-    navigate(link.search);
+    navigate(link.getAttribute("href"));
   } else if (e.target.matches(".command button")) {
     getSelection().selectAllChildren(e.target.previousElementSibling);
     // navigator.clipboard is unavailable without TLS.
@@ -152,13 +152,6 @@ addEventListener("keydown", (e) => {
   focusedTile = best.id;
   setTabStops(document);
   best.focus();
-});
-
-// All time charts cover the same 15 minutes, so one cursor line is drawn through all of them.
-addEventListener("pointermove", (e) => {
-  const box = e.target.closest?.(".time")?.getBoundingClientRect();
-  root.classList.toggle("at", !!box);
-  if (box) root.style.setProperty("--at", (100 * (e.clientX - box.x)) / box.width + "%");
 });
 
 function poll() {

@@ -35,9 +35,6 @@ func (p page) narrow() page {
 	}
 	if p.farms != nil {
 		p.Rows = p.listSelectedRows()
-		p.Events = keep(p.Events, func(e status.Event) bool {
-			return e.Farm != "" || e.Member == "" || slices.ContainsFunc(p.Rows, func(r status.Row) bool { return r.Name == e.Member })
-		})
 	}
 	if rows := keep(p.Rows, func(r status.Row) bool { return p.Options.selects(&r) }); len(rows) > 0 {
 		p.keepHost(rows)
@@ -65,13 +62,11 @@ func (p *page) keepFarms(farms []string) {
 	has := func(name string) bool { return slices.Contains(farms, name) }
 	p.AllFarms = keep(p.AllFarms, func(f status.FarmFigures) bool { return has(f.Name) })
 	p.Routes = keep(p.Routes, func(r status.RouteView) bool { return slices.ContainsFunc(farmsOf(r), has) })
-	p.Events = keep(p.Events, func(e status.Event) bool { return e.Farm == "" || has(e.Farm) })
 }
 
-// keepHost narrows the page to the farms and the events of one host. The map keeps the other hosts,
-// with which it is compared.
+// keepHost narrows the page to the farms of one host. The map keeps the other hosts, with which it
+// is compared.
 func (p *page) keepHost(rows []status.Row) {
-	p.Events = keep(p.Events, func(e status.Event) bool { return e.Member == p.Options.Member })
 	if rows[0].Farm == "" { // a front has all farms
 		return
 	}
@@ -88,6 +83,9 @@ func (p page) listSelectedRows() []status.Row {
 	rows := keep(p.Rows, func(r status.Row) bool {
 		if r.Farm != "" {
 			return p.hasFarm(r.Farm)
+		}
+		if r.WatchOnly { // any farm may depend on it
+			return true
 		}
 		// A front that has no requests at all may be a standby or lost.
 		return (p.route == nil && (r.Host == nil || len(r.Host.Sent) == 0)) || p.sentBy(&r) > 0 || (p.route != nil && r.Self)

@@ -17,24 +17,16 @@ func (p page) FarmLabel(farm string) string {
 	return farm
 }
 
-// SiteOf names the site of an event on a single host, or returns "".
-func (p page) SiteOf(e status.Event) string {
-	if e.Farm == "" || !cell.IsSingleHost(&p.cachedView.View) {
-		return ""
-	}
-	return cell.SubjectOf(&p.cachedView.View, status.Cause{Farm: e.Farm})
-}
-
 // Subject is cell.SubjectOf for the templates.
 func (p page) Subject(c status.Cause) string { return cell.SubjectOf(&p.cachedView.View, c) }
 
-// HasSiteList reports whether the page has a list of the sites in place of charts and routes.
+// HasSiteList reports whether the page has a list of the sites in place of the map and the routes.
 func (p page) HasSiteList() bool { return cell.IsSingleHost(&p.cachedView.View) }
 
 // SiteLines returns that list, or nil if the viewer has asked for members or routes.
 func (p page) SiteLines() []cell.SiteLine {
 	o := p.Options
-	if !cell.IsSingleHost(&p.cachedView.View) || o.Layout+o.Search+o.Farm+o.Route+o.ExplainURL+string(o.ConditionFilter) != "" {
+	if !cell.IsSingleHost(&p.cachedView.View) || o.Layout+o.Search+o.Farm+o.Route+o.Moment+o.ExplainURL+string(o.ConditionFilter) != "" {
 		return nil
 	}
 	return cell.SiteLines(&p.cachedView.View)

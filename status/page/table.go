@@ -220,7 +220,6 @@ type memberDetails struct {
 	status.Row
 	StateLabel     string
 	Reason         string
-	LoadCharts     []chart
 	Attributes     [][3]string // title, value and explanation
 	MoreAttributes int
 }
@@ -242,9 +241,6 @@ func (p page) Details() truncatedList[memberDetails] {
 			continue
 		}
 		d := memberDetails{Row: p.Rows[i], StateLabel: cell.StateLabel(p.Rows[i]), Reason: cell.ReasonCell(p.Rows[i])}
-		if h := cell.TrustedHost(d.Row); h != nil {
-			d.LoadCharts = loadCharts(p.history.LoadPoints(d.ID), h.CPUs)
-		}
 		for _, f := range memberAttributes(&p.cachedView.View)[2:] {
 			switch text := cell.OrMissing(f.text(d.Row)); {
 			case text == tabular.Missing:

@@ -221,7 +221,7 @@ func (f *farm) addCheck(r health.PageResult, p failure) {
 		}
 		if r.IsServed() {
 			f.passed[k], f.servedAt = true, p.At
-			f.markSiteServed(r.Host, p.At)
+			f.sites.Load().find(r.Host).markServed(p.At)
 		}
 	}
 }

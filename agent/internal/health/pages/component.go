@@ -31,6 +31,8 @@ const (
 	// notification.
 	expiryNotice = time.Hour
 	maxFarms     = 1024
+	// usualSaveInterval is how often the usual times are saved while they change.
+	usualSaveInterval = time.Hour
 )
 
 // Options holds what a [Component] needs from its agent.
@@ -43,6 +45,8 @@ type Options struct {
 	SendNote func([]byte) error
 	// HasReportedOutage reports whether the previous agent has left an outage of the farm open.
 	HasReportedOutage func(farm string) bool
+	// IsSlow reports whether the pages of a farm are slower than they should remain.
+	IsSlow func(farm string) bool
 }
 
 // Component judges the pages of all farms. It is safe for concurrent use.
@@ -52,13 +56,16 @@ type Component struct {
 	rounds sync.WaitGroup
 
 	pages, clients, urls markTable
-	limited              markTable                        // see recordLimited
+	limited              markTable // see recordLimited
+	usual                usualTimes
 	farms                atomic.Pointer[map[string]*farm] // replaced while mu is held
 	isHandedOver         atomic.Bool
 
 	mu     sync.Mutex
 	sites  map[string]string // by the host names of the configuration
 	listed []status.Site
+	queue  []*counter // those to announce, in turn
+	series uint32     // the last one that a counter has begun
 }
 
 // farm is the state of one farm. Component.mu guards what is not atomic.
@@ -73,7 +80,13 @@ type farm struct {
 	problem      atomic.Uint64 // identifies the oldest confirmed failure; 0 without one
 	failedInRow  atomic.Uint32 // pages of clients, also through a hop
 	hasRecovered atomic.Bool   // a page has ended such a run, or the origin is up again
-	siteTimes    atomic.Pointer[siteTimes]
+	isSlow       atomic.Bool   // see Options.IsSlow
+	hasLearned   atomic.Bool   // a usual time has changed since the last save
+	sites        atomic.Pointer[farmSites]
+
+	ownPages    *counters // that the local origin has served
+	otherPages  *counters // of this agent's clients, for no known site
+	staticPages atomic.Pointer[map[string]*counters]
 
 	record
 	checks
@@ -86,6 +99,7 @@ type farm struct {
 type saved struct {
 	Pages []byte            `json:"pages"` // see markTable.marshal
 	URLs  []byte            `json:"urls"`
+	Times []byte            `json:"times,omitempty"` // see usualTimes.marshal
 	Farms map[string]record `json:"farms"`
 }
 
@@ -96,6 +110,7 @@ func New(opt Options) *Component {
 	state := statedir.ReadJSON[saved](opt.Dir, File)
 	c.pages.unmarshal(state.Pages)
 	c.urls.unmarshal(state.URLs)
+	c.usual.unmarshal(state.Times)
 	for name, r := range state.Farms {
 		if f := c.findFarm(name); f != nil {
 			maps.Copy(f.Failing, r.Failing)
@@ -112,10 +127,11 @@ func (c *Component) save() {
 	if c.isHandedOver.Load() {
 		return
 	}
-	state := saved{Pages: c.pages.marshal(), URLs: c.urls.marshal(), Farms: map[string]record{}}
+	state := saved{Pages: c.pages.marshal(), URLs: c.urls.marshal(), Times: c.usual.marshal(), Farms: map[string]record{}}
 	c.mu.Lock()
 	for name, f := range *c.farms.Load() {
 		f.isUnsaved = false
+		f.hasLearned.Store(false)
 		r := f.record
 		r.Failing, r.Past, r.HasPages = maps.Clone(r.Failing), maps.Clone(r.Past), f.hasPages.Load()
 		state.Farms[name] = r
@@ -140,7 +156,9 @@ func (c *Component) findFarm(name string) *farm {
 	defer c.mu.Unlock()
 	all := *c.farms.Load()
 	if all[name] == nil && len(all) < maxFarms {
-		f := &farm{key: newKey(name)}
+		f := &farm{key: newKey(name), ownPages: newCounters(name, true, ""), otherPages: newCounters(name, false, "")}
+		f.sites.Store(new(farmSites))
+		f.staticPages.Store(&map[string]*counters{})
 		f.Failing, f.Past = map[key]failure{}, map[key]health.Past{}
 		f.results, f.passed, f.peers = map[key]health.PageResult{}, map[key]bool{}, map[node.ID]report{}
 		all = maps.Clone(all)
@@ -228,6 +246,7 @@ func (c *Component) configure(cfg *config.Config) {
 	c.farms.Store(&all)
 	for name, f := range all {
 		f.setSites(name, listed)
+		f.staticPages.Store(&map[string]*counters{}) // frees the places of removed members
 		f.healthPath = serves[name].Check
 		f.setTargets(health.ListPages(cfg, serves[name], cfg.CheckPages[name]))
 		maps.DeleteFunc(f.Failing, func(_ key, p failure) bool { return !isUsed[name] || sites[p.Site] != p.Site })
@@ -252,6 +271,7 @@ func (c *Component) checkHealth(farm string) {
 func (c *Component) Run(ctx context.Context) {
 	defer c.save()
 	defer c.rounds.Wait()
+	savedAt := time.Now()
 	for isOn := true; isOn; isOn = pace.Tick(ctx, tickInterval) {
 		var notes [][]byte
 		isUnsaved := false
@@ -260,7 +280,7 @@ func (c *Component) Run(ctx context.Context) {
 			if note := c.update(ctx, name, f); note != nil {
 				notes = append(notes, note)
 			}
-			isUnsaved = isUnsaved || f.isUnsaved
+			isUnsaved = isUnsaved || f.isUnsaved || (f.hasLearned.Load() && time.Since(savedAt) >= usualSaveInterval)
 		}
 		c.mu.Unlock()
 		for _, note := range notes {
@@ -268,6 +288,7 @@ func (c *Component) Run(ctx context.Context) {
 		}
 		if isUnsaved {
 			c.save()
+			savedAt = time.Now()
 		}
 	}
 }
@@ -279,6 +300,7 @@ func (c *Component) update(ctx context.Context, name string, f *farm) []byte {
 	members := cmp.Or(s.Farm(name), noMembers)
 	isInService := members.Self != nil && !members.Self.IsDraining()
 	f.advance(now, f.successes.Swap(0))
+	f.isSlow.Store(c.opt.IsSlow(name))
 	if !f.isRunning && now.Sub(f.endedAt) > passMemory {
 		clear(f.passed)
 	}

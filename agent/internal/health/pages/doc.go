@@ -15,6 +15,9 @@
 //	members.go   what the state of the members means for them
 //	cluster.go   the notes, and the results of other agents
 //	sites.go     the list of sites for the status
+//	usual_time.go the usual time of each page
+//	timing.go    whether one request was slow
+//	counts.go    the totals that beats carry to the status and the history
 //
 // # The agent's own requests
 //

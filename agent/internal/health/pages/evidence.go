@@ -134,10 +134,17 @@ func (c *Component) recordSuccess(f *farm, page key, o *proxy.Outcome) {
 			origin.NoteServed(o.Host)
 		}
 	}
-	c.clients.set(clientKey(o), wasServed)
+	client := clientKey(o)
+	c.clients.set(client, wasServed)
+	t := c.timePage(f, page, client, o)
+	if t.speed >= timely {
+		c.findMemberCounters(f, o).add(t)
+	}
 	if !o.Hop {
 		f.successes.Add(1)
-		f.markSiteServed(o.Host, o.Start)
+		site := f.sites.Load().find(o.Host)
+		site.markServed(o.Start)
+		f.findSiteCounters(site).add(t)
 	}
 	// A farm of files has a home page too.
 	isFirstPage := !f.hasPages.Load() && !o.IsFile && o.Target != "/"
@@ -191,6 +198,7 @@ func (c *Component) recordFailure(f *farm, page key, o *proxy.Outcome, status in
 	if o.Hop {
 		return
 	}
+	f.findSiteCounters(f.sites.Load().find(o.Host)).ordinary.failed.Add(1)
 
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -1,7 +1,6 @@
 package pages
 
 import (
-	"cmp"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -34,36 +33,49 @@ func listSites(cfg *config.Config) (all []status.Site) {
 	return all[:min(len(all), maxSites)]
 }
 
-// siteTimes holds the Unix time at which a page of each site has last worked. Only a farm with
-// several sites needs it.
-type siteTimes map[string]*atomic.Int64
+// siteState is what this agent has seen of one site in one farm.
+type siteState struct {
+	servedAt atomic.Int64 // the Unix time of the last page that has worked
+	pages    *counters
+}
 
-// setSites keeps the times of the sites that the farm still serves.
+// farmSites has the sites of a farm. It is immutable.
+type farmSites struct {
+	byName map[string]*siteState
+	only   *siteState // set if there is just one, which then needs no lookup
+}
+
+// setSites keeps the state of the sites that the farm still serves.
 func (f *farm) setSites(name string, all []status.Site) {
-	old, next := f.siteTimes.Load(), siteTimes{}
+	old, next := f.sites.Load(), farmSites{byName: map[string]*siteState{}}
 	for _, s := range all {
-		if s.Farm == name {
-			next[siteName(s.Name)] = cmp.Or(old.find(s.Name), new(atomic.Int64))
+		if s.Farm != name {
+			continue
 		}
+		state := old.byName[siteName(s.Name)]
+		if state == nil || state.pages.name() != s.Label() {
+			state = &siteState{pages: newCounters(name, false, s.Label())}
+		}
+		next.byName[siteName(s.Name)], next.only = state, state
 	}
-	if len(next) > 1 {
-		f.siteTimes.Store(&next)
-	} else {
-		f.siteTimes.Store(nil)
+	if len(next.byName) > 1 {
+		next.only = nil
 	}
+	f.sites.Store(&next)
 }
 
-// find returns the time of a host's site, or nil. t may be nil.
-func (t *siteTimes) find(host string) *atomic.Int64 {
-	if t == nil {
-		return nil
+// find returns the site of a host, or nil.
+func (s *farmSites) find(host string) *siteState {
+	if len(s.byName) <= 1 {
+		return s.only
 	}
-	return (*t)[siteName(hostName(host))]
+	return s.byName[siteName(hostName(host))]
 }
 
-func (f *farm) markSiteServed(host string, now time.Time) {
-	if at := f.siteTimes.Load().find(host); at != nil && at.Load() != now.Unix() {
-		at.Store(now.Unix())
+// markServed records a page that has worked. s may be nil.
+func (s *siteState) markServed(now time.Time) {
+	if s != nil && s.servedAt.Load() != now.Unix() {
+		s.servedAt.Store(now.Unix())
 	}
 }
 
@@ -76,9 +88,9 @@ func (c *Component) describeSites() []status.Site {
 		if f == nil {
 			continue
 		}
-		if at := f.siteTimes.Load().find(s.Name); at != nil {
-			if at.Load() != 0 {
-				s.ServedAt = time.Unix(at.Load(), 0)
+		if sites := f.sites.Load(); len(sites.byName) > 1 {
+			if at := sites.byName[siteName(s.Name)].servedAt.Load(); at != 0 {
+				s.ServedAt = time.Unix(at, 0)
 			}
 			continue
 		}

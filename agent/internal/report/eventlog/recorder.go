@@ -152,6 +152,7 @@ func (r *Recorder) Repair(*component.Group) {
 // AddStatus implements [component.Component].
 func (r *Recorder) AddStatus(info *status.Info, now time.Time) {
 	info.Findings = append(info.Findings, r.store.Findings(now)...)
+	info.StoredEvents = r.store.ListSince
 }
 
 // HandOver leaves the file to the new process, so that only one process writes it at a time.

@@ -57,6 +57,7 @@ type record struct {
 	change    uint64 // Store.changes when it last changed
 	until     int64  // Unix seconds
 	important bool
+	isOngoing bool
 	line      []byte
 }
 
@@ -106,8 +107,9 @@ func (s *Store) restore(c Contents) {
 func (s *Store) Put(e status.Event) {
 	r := record{
 		id: e.ID, until: later(e.At, e.Until).Unix(), line: encodeLine(e),
-		important: e.Until.IsZero() || e.Who != "" || isProcessEvent(e),
+		important: e.Until.IsZero() || e.Who != "" || isProcessEvent(e) || e.State == status.EventStateSlow,
 	}
+	r.isOngoing = e.Until.IsZero()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.changes++
@@ -127,13 +129,31 @@ func (s *Store) Put(e status.Event) {
 	s.Check()
 }
 
-// dropRecord drops an old event. A flapping member must not evict ongoing events, operator actions
-// or restarts, but those must leave at least half of the space to the rest.
+// dropRecord drops an old event. A flapping member must not evict ongoing events, operator actions,
+// slow spells or restarts, but those must leave at least half of the space to the rest.
 func (s *Store) dropRecord() {
 	i := max(0, slices.IndexFunc(s.records[:len(s.records)/2], func(r record) bool { return !r.important }))
 	s.size -= len(s.records[i].line)
 	s.droppedUntil = later(s.droppedUntil, time.Unix(s.records[i].until, 0))
 	s.records = slices.Delete(s.records, i, i+1)
+}
+
+// ListSince returns the events that had not ended before a time, in the order of their IDs.
+func (s *Store) ListSince(t time.Time) (events []status.Event) {
+	var lines [][]byte
+	s.mu.Lock()
+	for _, r := range s.records {
+		if r.isOngoing || r.until >= t.Unix() {
+			lines = append(lines, r.line)
+		}
+	}
+	s.mu.Unlock()
+	for _, line := range lines {
+		if e, ok := parseEvent(line); ok {
+			events = append(events, e)
+		}
+	}
+	return events
 }
 
 // Text returns all events in the format of the file.

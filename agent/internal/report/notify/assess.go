@@ -83,6 +83,9 @@ func (a *assessment) addCause(c status.Cause, v *status.View) {
 	a.causes = append(a.causes, c)
 	next := alert{key: subjectKey(c.Alert, c.Subject), since: c.AlertSince}
 	isCritical, followsLostHost := c.Level == finding.LevelErrors, finding.ByName(c.Finding).FollowsLostHost
+	if c.Alert == status.AlertOutage || c.Alert == status.AlertFarm || c.Alert == finding.Overload.Name {
+		a.cover(subjectKey(status.AlertSlow, c.Subject))
+	}
 	switch {
 	case c.Alert == status.AlertMember:
 		for _, name := range c.Members {

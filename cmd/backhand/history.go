@@ -1,0 +1,43 @@
+package main
+
+import (
+	"time"
+
+	"github.com/urfave/cli/v2"
+
+	"backhand/status"
+	"backhand/status/term"
+)
+
+func historyCommand() *cli.Command {
+	return &cli.Command{
+		Name: "history", Usage: "tell when the sites were slow and why, and whether they would survive the loss of a host",
+		Description: "Prints the status page's timeline as text. Every agent keeps each minute for two " +
+			"weeks, and each hour for a year.",
+		Flags: agentClientFlags(
+			jsonFlag(),
+			&cli.StringFlag{Name: "since", Value: "24h", Usage: "begin at `TIME`: " + sinceExamples},
+		),
+		Action: noArgs(showHistory),
+	}
+}
+
+func showHistory(c *cli.Context) error {
+	now := time.Now()
+	since, err := parseSince(c.String("since"), now)
+	if err != nil {
+		return usagef("%v", err)
+	}
+	agent, err := agentClientFromFlags(c)
+	if err != nil {
+		return err
+	}
+	t, err := agent.History(c.Context, status.TimelineQuery{Since: since})
+	if err != nil {
+		return err
+	}
+	if c.Bool("json") {
+		return printJSON(c.App.Writer, t)
+	}
+	return term.WriteTimeline(c.App.Writer, t, now, statusWidth(terminalWidth(c.App.Writer), false))
+}

@@ -1,0 +1,145 @@
+package page
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"time"
+
+	"backhand/gossip/finding"
+	"backhand/status"
+	"backhand/status/internal/cell"
+)
+
+// period is a length of the timeline that the viewer can choose.
+type period struct {
+	key, label string
+	length     time.Duration
+}
+
+var periods = []period{{"15m", "15 minutes", 15 * time.Minute}, {"24h", "24 hours", 24 * time.Hour}, {"30d", "30 days", 30 * 24 * time.Hour}}
+
+// youngHistory is the age below which a history is shown for 15 minutes, and not for a day.
+const youngHistory = time.Hour
+
+func findPeriod(key string) period {
+	return periods[max(slices.IndexFunc(periods, func(p period) bool { return p.key == key }), 0)]
+}
+
+// readHistory sets the timeline and the past that the options select.
+func (h *handler) readHistory(p *page, isPoll bool) {
+	v, farm := p.cachedView, ""
+	if farms := p.narrow().farms; len(farms) == 1 {
+		farm = farms[0]
+	}
+	read := func(key string) {
+		p.period = findPeriod(key)
+		q := status.TimelineQuery{Since: v.Now.Add(-p.period.length), Farm: farm}
+		p.timeline = h.timelines.get(historyKey{key, farm}, v.Now, isPoll, func() status.Timeline { return status.NewTimeline(v.info, q, v.Now) })
+	}
+	read(cmp.Or(p.Options.Period, periods[1].key))
+	if t := p.timeline; p.Options.Period == "" && t != nil && (t.Began.IsZero() || v.Now.Sub(t.Began) < youngHistory) {
+		read(periods[0].key)
+	}
+	if at := p.Options.moment(); !at.IsZero() {
+		p.past = cmp.Or(
+			h.pasts.get(historyKey{p.Options.Moment, farm}, v.Now, isPoll, func() status.Past { return v.history.FindPast(at, farm) }),
+			&status.Past{From: at, Until: at})
+	}
+}
+
+// timelineSection is the data of the timeline's template.
+type timelineSection struct {
+	Headline string
+	Periods  []flowChoice
+	Drawing  *drawing // nil if the period has no record
+	Lines    truncatedList[timelineLine]
+	Peaks    []timelineLine
+}
+
+// timelineLine is a sentence under the drawing.
+type timelineLine struct {
+	Time, Href string
+	Label      string
+	Level      finding.Level
+	Text, Note string
+}
+
+// Timeline returns the timeline for the selected site and host, or nil if the disk is too slow.
+func (p page) Timeline() *timelineSection {
+	if p.timeline == nil {
+		return nil
+	}
+	t := *p.timeline
+	if name := p.Options.Member; name != "" {
+		t.Hosts = keep(t.Hosts, func(l status.Lane) bool { return l.Name == name })
+		t.Entries = keep(t.Entries, func(e status.Entry) bool {
+			return slices.Contains(e.Hosts, name) || (e.Hosts == nil && e.Kind != status.EntryRoutine)
+		})
+	}
+	s := &timelineSection{Headline: t.Headline}
+	for _, choice := range periods {
+		s.Periods = append(s.Periods, flowChoice{link{choice.label, p.Options.LinkWith("period", choice.key)}, choice == p.period})
+	}
+	if !t.Began.IsZero() {
+		s.Drawing = p.draw(&t)
+	}
+	const maxLines = 10
+	entries, isExpanded := t.Entries, p.Options.ExpandedList == "events"
+	if isExpanded {
+		entries = cell.PickEntries(entries, maxExpandedLines)
+	} else {
+		entries = cell.PickEntries(entries, maxLines)
+		s.Lines.Omitted = len(t.Entries) - len(entries)
+	}
+	for _, e := range entries {
+		middle := e.At.Add(cmp.Or(e.Until, p.Now.Add(-status.StepDuration)).Sub(e.At) / 2)
+		s.Lines.List = append(s.Lines.List, timelineLine{cell.PeriodText(e.At, e.Until, p.Now), p.momentLink(middle), e.Label, e.Level, e.Text, e.Note})
+	}
+	for _, peak := range cell.PickPeaks(t.Peaks, isExpanded) {
+		line := timelineLine{cell.PeriodText(peak.At, peak.Until, p.Now), p.momentLink(peak.At.Add(peak.Until.Sub(peak.At) / 2)), "Peak", finding.LevelWell, peak.Text, peak.Answer}
+		s.Peaks = append(s.Peaks, line)
+	}
+	return s
+}
+
+// maxExpandedLines keeps a month with a flapping member from making the page megabytes long.
+const maxExpandedLines = 500
+
+// momentLink returns the link to the map as it was.
+func (p page) momentLink(at time.Time) string {
+	return p.Options.LinkWith("when", strconv.FormatInt(at.Unix(), 10))
+}
+
+// pastSection is the data of the template for the map as it was.
+type pastSection struct {
+	Time, Summary  string
+	Earlier, Later string
+	Map            *page // nil in a gap
+}
+
+// Past returns the map of the chosen moment, or nil if the page shows the present.
+func (p page) Past() *pastSection {
+	if p.past == nil {
+		return nil
+	}
+	past := *p.past
+	s := &pastSection{
+		Time: cell.PeriodText(past.From, past.Until, p.Now), Summary: p.Agent.Name + " has no record of this time.",
+		Earlier: p.momentLink(past.From.Add(-time.Second)), Later: p.momentLink(past.Until.Add(time.Second)),
+	}
+	if len(past.Rows) == 0 {
+		s.Earlier, s.Later = p.momentLink(past.From.Add(-time.Minute)), p.momentLink(past.From.Add(time.Minute))
+		return s
+	}
+	s.Summary = status.FormatRate(past.Rate) + " requests/s arrived."
+	if past.PageTime > 0 {
+		s.Summary += " A page took " + status.FormatLatency(past.PageTime.Seconds()) + "."
+	}
+	if past.Failed > 0 {
+		s.Summary += " " + status.FormatPercent(min(float64(past.Failed)/float64(past.Pages), 1)) + " of the pages failed."
+	}
+	then := status.View{Agent: p.Agent, Now: p.Now, Rows: past.Rows, Rate: past.Rate, AllFarms: p.cachedView.AllFarms}
+	s.Map = &page{cachedView: newCachedView(then, p.pathPrefix), View: then, Options: p.Options, past: p.past}
+	return s
+}

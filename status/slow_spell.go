@@ -1,0 +1,244 @@
+package status
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"backhand/gossip/finding"
+	"backhand/gossip/node"
+	"backhand/gossip/text/human"
+)
+
+const (
+	// EventStateSlow is the State of an event in which a farm's pages took far longer than usual.
+	EventStateSlow = "slow"
+
+	// A spell needs a message once it has lasted urgentSpellTime, if its slow pages take urgentWait
+	// and are urgentShare of the farm's.
+	urgentSpellTime, urgentWait, urgentShare = 5 * time.Minute, 2 * time.Second, 0.1
+	// maxSpellTime is how long a spell keeps its times from becoming the usual ones.
+	maxSpellTime = 24 * time.Hour
+	// spellResumeWindow is how soon after a restart a spell counts as the same.
+	spellResumeWindow = 5 * time.Minute
+	// spellUpdateInterval is how often the text of its event changes.
+	spellUpdateInterval = 30 * time.Second
+
+	maxSpeeds = 1024 // the sites and members that are judged in one farm
+)
+
+// farmSpeed follows the times of one farm's pages.
+type farmSpeed struct {
+	speeds map[node.PageSource]*pageSpeed
+	spell  *slowSpell // nil while none is slow
+
+	// These fade with the time constant urgentSpellTime.
+	compared, slow, slowLevels float64
+}
+
+// slowSpell is a time in which any site or member of a farm is slow.
+type slowSpell struct {
+	since, until time.Time      // the latter is that of the last slow page
+	sites        []string       // that are or were slow
+	members      []string       // that are slow now
+	pages        node.PageTally // of the sites or, if those are not slow, of the members
+	isUrgent     bool
+
+	evidence slowEvidence
+
+	event     *Event
+	updatedAt time.Time // of event.Why
+	isResumed bool      // an earlier process has begun the event
+}
+
+// IsSlow reports whether the farm is in a slow spell that should not become the norm.
+func (h *History) IsSlow(farm string) bool {
+	all := h.slowFarms.Load()
+	return all != nil && slices.Contains(*all, farm)
+}
+
+// recordSpeeds adds the pages of a sample, and begins and ends the slow spells.
+func (h *History) recordSpeeds(cs *clusterStatus, pages map[node.PageSource]node.PageTally, elapsed time.Duration) {
+	for source, t := range pages {
+		if h.speeds[source.Farm] == nil && len(h.speeds) < maxFarms {
+			h.speeds[source.Farm] = &farmSpeed{speeds: map[node.PageSource]*pageSpeed{}}
+		}
+		if p := h.speeds[source.Farm]; p != nil {
+			p.add(source, t, cs.now)
+		}
+	}
+	var slowFarms []string
+	for name, p := range h.speeds {
+		f := cs.findFarm(name)
+		p.fade(elapsed)
+		p.updateSpell(cs, f, elapsed)
+		if f.spell = p.spell; p.spell != nil && cs.now.Sub(p.spell.since) < maxSpellTime {
+			slowFarms = append(slowFarms, name)
+		}
+		if len(p.speeds) == 0 {
+			delete(h.speeds, name)
+		}
+	}
+	h.slowFarms.Store(&slowFarms)
+}
+
+// findFarm returns the named farm, or an empty one if nothing else is known of it now.
+func (cs *clusterStatus) findFarm(name string) *farmStatus {
+	if i, ok := slices.BinarySearchFunc(cs.farms, name, func(f *farmStatus, name string) int { return cmp.Compare(f.name, name) }); ok {
+		return cs.farms[i]
+	}
+	return &farmStatus{name: name}
+}
+
+func (p *farmSpeed) add(source node.PageSource, t node.PageTally, now time.Time) {
+	if t.Compared == 0 || (p.speeds[source] == nil && len(p.speeds) == maxSpeeds) {
+		return
+	}
+	p.speeds[source] = cmp.Or(p.speeds[source], new(pageSpeed))
+	p.speeds[source].add(t, now)
+	if !source.IsMember {
+		p.compared += float64(t.Compared)
+		p.slow += float64(t.Slow)
+		p.slowLevels += float64(t.SlowLevels)
+	}
+}
+
+func (p *farmSpeed) fade(elapsed time.Duration) {
+	keep := math.Exp(-elapsed.Seconds() / urgentSpellTime.Seconds())
+	p.compared, p.slow, p.slowLevels = keep*p.compared, keep*p.slow, keep*p.slowLevels
+}
+
+// findSlow returns the present state of a spell, which has no pages if nothing is slow. It leaves out
+// members that balancing avoids for their other work, because they get next to no requests.
+func (p *farmSpeed) findSlow(f *farmStatus) (now slowSpell) {
+	var ofMembers node.PageTally
+	for source, s := range p.speeds {
+		if !s.isSlow {
+			continue
+		}
+		if m := f.findMember(source.Name); !source.IsMember {
+			now.sites = append(now.sites, source.Name)
+			now.pages.Add(s.pages)
+		} else if m != nil && m.canServe() && !m.member.Other.Avoided {
+			now.members = append(now.members, source.Name)
+			ofMembers.Add(s.pages)
+		} else {
+			*s = pageSpeed{comparedAt: s.comparedAt}
+			continue
+		}
+		if now.since.IsZero() || s.onset.first.Before(now.since) {
+			now.since = s.onset.first
+		}
+		if s.lastSlowTime().After(now.until) {
+			now.until = s.lastSlowTime()
+		}
+	}
+	now.members = slices.Compact(slices.SortedFunc(slices.Values(now.members), human.CompareNatural))
+	now.pages = cmp.Or(now.pages, ofMembers)
+	return now
+}
+
+// findMember returns the member with a printable name, or nil.
+func (f *farmStatus) findMember(name string) *memberStatus {
+	if i := slices.IndexFunc(f.members, func(m *memberStatus) bool { return human.Printable(m.member.Name) == name }); i >= 0 {
+		return f.members[i]
+	}
+	return nil
+}
+
+func (p *farmSpeed) updateSpell(cs *clusterStatus, f *farmStatus, elapsed time.Duration) {
+	maps.DeleteFunc(p.speeds, func(_ node.PageSource, s *pageSpeed) bool { return cs.now.Sub(s.comparedAt) > speedMemory })
+	now, events := p.findSlow(f), &cs.history.events
+	if now.pages.Slow == 0 {
+		if s := p.spell; s != nil {
+			s.updateEvent(cs, f)
+			events.setEnd(s.event, s.until)
+		}
+		p.spell = nil
+		return
+	}
+	if p.spell == nil {
+		p.spell = &slowSpell{since: now.since, evidence: cs.newSlowEvidence(f, p, now.since)}
+	}
+	s := p.spell
+	s.until, s.members = now.until, now.members
+	s.sites = slices.Compact(slices.Sorted(slices.Values(append(s.sites, now.sites...))))
+	if now.pages.Slow >= s.pages.Slow {
+		s.pages = now.pages
+	}
+	if cs.now.Sub(s.until) < minLeadTime || s.evidence.seconds == 0 { // members recover at different times
+		s.evidence.add(cs, f, p, elapsed.Seconds())
+	}
+	wait := node.Level(FiniteOrZero(p.slowLevels / p.slow)).Duration()
+	isFelt := wait >= urgentWait && (len(now.sites) > 0 || p.slow >= urgentShare*p.compared)
+	s.isUrgent = s.isUrgent || (isFelt && s.until.Sub(s.since) >= urgentSpellTime)
+
+	if s.event == nil {
+		e := Event{At: s.since, Farm: human.Printable(f.name), State: EventStateSlow, Why: s.describe(f)}
+		s.event, s.updatedAt = events.resume(e, s.since, spellResumeWindow), cs.now
+		if s.isResumed = s.event != nil; s.isResumed {
+			s.since = cs.now.Add(-max(cs.now.Sub(s.event.At), cs.now.Sub(s.since))) // keeps the monotonic clock
+		} else {
+			s.event = events.add(e)
+		}
+	}
+	if cs.now.Sub(s.updatedAt) >= spellUpdateInterval {
+		s.updateEvent(cs, f)
+	}
+}
+
+func (s *slowSpell) updateEvent(cs *clusterStatus, f *farmStatus) {
+	s.updatedAt = cs.now
+	why := cleanEventText(s.describe(f))
+	if knewMore := s.isResumed && s.evidence.leading.code == diagnosisUnclear; !knewMore && why != s.event.Why {
+		s.event.Why = why
+		cs.history.events.publish(s.event)
+	}
+}
+
+// label names the sites that are slow. An agent without routes knows them only from beats.
+func (s *slowSpell) label(f *farmStatus) string {
+	var sites []Site
+	for _, name := range s.sites {
+		if name != "" {
+			sites = append(sites, Site{Name: name})
+		}
+	}
+	return LabelSites(sites, f.label())
+}
+
+// meanwhileText begins the part of a text that says what else has happened.
+const meanwhileText = "; meanwhile, "
+
+// describe returns the reason for the spell's event.
+func (s *slowSpell) describe(f *farmStatus) string {
+	took, usual := s.pages.SlowTime()
+	text := "pages of " + s.label(f) + " took " + FormatLatency(took.Seconds()) + " instead of " + FormatLatency(usual.Seconds())
+	return text + s.evidence.leading.account + s.evidence.describeMeanwhile()
+}
+
+// slowCause returns the cause for a farm in a slow spell.
+func (f *farmStatus) slowCause() trackedCause {
+	s := f.spell
+	took, usual := s.pages.SlowTime()
+	c := trackedCause{causeKey: causeKey{causeSlowFarm, f.name}, Cause: Cause{
+		Level: finding.LevelLook, Farm: human.Printable(f.name), Since: s.since,
+		What: "pages take " + FormatLatency(took.Seconds()) + ", usually " + FormatLatency(usual.Seconds()),
+	}}
+	subject := s.label(f)
+	if hosts := s.evidence.leading.hosts; len(hosts) > 0 {
+		c.Members = hosts[:min(len(hosts), MaxNamedMembers)]
+		c.More = len(hosts) - len(c.Members)
+		if len(s.sites) == 0 {
+			subject = c.SubjectText()
+		}
+	}
+	c.Text, c.resolvedText = subject+" is slow", subject+" was recently slow"
+	if strings.Contains(subject, ", ") {
+		c.Text, c.resolvedText = subject+" are slow", subject+" were recently slow"
+	}
+	return c
+}
