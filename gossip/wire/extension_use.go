@@ -7,7 +7,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// extHostUse is the type of the extension that holds Stats.Use.
+// extHostUse is the type of the extension that holds Stats.Use and Stats.Disk.
 const extHostUse = 10
 
 const (
@@ -21,48 +21,64 @@ const (
 func appendHostUse(dst [][]byte, first int, n *node.Node, cluster Hash, key uint8) [][]byte {
 	u := &n.Stats.Use
 	if !(u.Cores > 0) {
-		return dst
+		if n.Stats.Disk.Path == "" {
+			return dst
+		}
+		u = &node.HostUse{}
 	}
 	unit := u.Unit
 	if !isUnitName(unit) {
 		unit = ""
 	}
-	size := 4 + 4*2 + 1 + len(unit) + 2
+	size := 4 + 4*2 + 1 + len(unit) + 2 + sizeOfDisk(&n.Stats.Disk)
 	dst, part := findOrAddPart(dst, first, 1+2+size, n, cluster, key)
 	if part == nil {
 		return dst
 	}
 	b := binary.BigEndian.AppendUint16(append(*part, extHostUse), uint16(size))
-	b = binary.BigEndian.AppendUint32(b, uint32(max(1, math.Round(min(u.Cores, maxCores)*coreScale))))
+	cores := uint32(0)
+	if u.Cores > 0 {
+		cores = uint32(max(1, math.Round(min(u.Cores, maxCores)*coreScale)))
+	}
+	b = binary.BigEndian.AppendUint32(b, cores)
 	for _, share := range [...]float64{u.CPU, u.Stolen, u.DiskWait, u.MemoryWait} {
-		if !(share > 0) { // also true for NaN
-			share = 0
-		}
-		b = binary.BigEndian.AppendUint16(b, uint16(math.Round(min(share, 1)*shareScale)))
+		b = appendShare(b, share)
 	}
 	checks := uint16(0)
 	if u.Checks > 0 {
 		checks = uint16(min(math.Round(u.Checks*coreScale), math.MaxUint16))
 	}
-	*part = binary.BigEndian.AppendUint16(appendString(b, unit, maxUnitName), checks)
+	b = binary.BigEndian.AppendUint16(appendString(b, unit, maxUnitName), checks)
+	*part = appendDisk(b, &n.Stats.Disk)
 	return dst
 }
 
+func appendShare(b []byte, share float64) []byte {
+	if !(share > 0) { // also true for NaN
+		share = 0
+	}
+	return binary.BigEndian.AppendUint16(b, uint16(math.Round(min(share, 1)*shareScale)))
+}
+
+func (r *reader) share() float64 { return min(float64(r.u16())/shareScale, 1) }
+
 // parseHostUse decodes the extension's value.
 func (p *Parser) parseHostUse(r *reader, n *node.Node) {
-	readShare := func() float64 { return min(float64(r.u16())/shareScale, 1) }
 	u := node.HostUse{
 		Cores: min(float64(r.u32())/coreScale, maxCores),
-		CPU:   readShare(), Stolen: readShare(), DiskWait: readShare(), MemoryWait: readShare(),
+		CPU:   r.share(), Stolen: r.share(), DiskWait: r.share(), MemoryWait: r.share(),
 	}
-	if !r.ok() || u.Cores == 0 {
+	if !r.ok() {
 		return
 	}
 	if unit := p.readString(r); isUnitName(unit) {
 		u.Unit = unit
 	}
 	u.Checks = float64(r.u16()) / coreScale // 0 if it is missing, as from 1.10
-	n.Stats.Use = u
+	if u.Cores > 0 {
+		n.Stats.Use = u
+	}
+	n.Stats.Disk = p.readDisk(r)
 }
 
 // isUnitName reports whether s has only the characters that systemd allows in the name of a unit.

@@ -54,6 +54,7 @@ func FuzzHostUse(f *testing.F) {
 	f.Add([]byte("\x00\x00\x07\xd0\x27\x10\xff\xff\x00\x00\x00\x01\x09a.service"))
 	f.Add([]byte("\xff\xff\xff\xff\x00\x00\x00\x00\x00\x00\x00\x00\x04\x1b[2J"))
 	f.Add([]byte("\x00\x00\x07\xd0\x27"))
+	f.Add(appendDisk(make([]byte, 15), &sampleDisk))
 	f.Fuzz(func(t *testing.T, value []byte) {
 		n := sampleNode("web")
 		NewParser(webCluster).parseHostUse(&reader{b: value}, n)
@@ -63,6 +64,9 @@ func FuzzHostUse(f *testing.F) {
 		}
 		if again := parseUses(t, n); u.Cores > 0 && (len(again) != 1 || again[0] != u) {
 			t.Errorf("%+v is sent on as %+v", u, again)
+		}
+		if d, again := n.Stats.Disk, parseDisks(t, n); d != (node.Disk{}) && (len(again) != 1 || again[0] != d) {
+			t.Errorf("%+v is sent on as %+v", d, again)
 		}
 	})
 }
