@@ -1,6 +1,7 @@
 // Package sampler collects the host metrics that a node announces in its beats.
 //
 //   - [Host] reads load, CPU and memory from /proc and applies this process's cgroup limits.
+//   - [Host.Disks] finds the local file systems, and measures their free space.
 //   - [Speed] benchmarks one CPU.
 //
 // A program without a real host to measure, such as the demo, provides its own [Sampler].

@@ -48,6 +48,8 @@ type Host struct {
 
 	stealAverage float64 // see Distortion
 	useMeter     useMeter
+
+	diskMeter diskMeter // has its own lock, so that Sample never waits for a disk
 }
 
 // hostSyscalls provides the metrics that come from system calls rather than files.
