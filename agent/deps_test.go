@@ -136,7 +136,7 @@ var allowedImports = map[string]string{
 		"agent/internal/process/component agent/internal/process/connlimit agent/internal/process/dnscache " +
 		"agent/internal/process/hostnet agent/internal/process/listeners agent/internal/process/statedir " +
 		"agent/internal/process/upgrade agent/internal/report/accesslog agent/internal/report/diagnose " +
-		"agent/internal/report/eventlog agent/internal/report/notify agent/internal/report/recent " +
+		"agent/internal/report/diskspace agent/internal/report/eventlog agent/internal/report/notify agent/internal/report/recent " +
 		"agent/internal/report/redact agent/internal/report/tracing candidacy gossip gossip/doctor gossip/heartbeat " +
 		"gossip/node gossip/sampler gossip/wire proxy proxy/route status status/page",
 	"agent/athena": "gossip/node status/clientaddr",
@@ -218,6 +218,7 @@ var allowedImports = map[string]string{
 	"agent/internal/report/accesslog": "agent/config agent/internal/process/component proxy status",
 	"agent/internal/report/archive":   "agent/internal/process/component agent/internal/process/statedir status status/history",
 	"agent/internal/report/diagnose":  "agent/config agent/internal/cluster gossip gossip/node gossip/wire status",
+	"agent/internal/report/diskspace": "agent/internal/cluster gossip/node gossip/sampler",
 	"agent/internal/report/eventlog": "agent/config agent/internal/cluster agent/internal/health/dnsmembers agent/internal/process/component " +
 		"agent/internal/process/statedir agent/internal/process/upgrade agent/internal/report/redact gossip/node status",
 	"agent/internal/report/notify": "agent/config agent/internal/cluster agent/internal/process/component agent/internal/process/hostnet " +

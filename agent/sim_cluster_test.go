@@ -304,8 +304,11 @@ func (h *simHost) loadConfig() (*config.Config, error) {
 	return cfg, err
 }
 
-// simSampler is an idleSampler until use is set.
-type simSampler struct{ use atomic.Pointer[node.HostUse] }
+// simSampler is an idleSampler until use is set, and has no disks until those are.
+type simSampler struct {
+	use   atomic.Pointer[node.HostUse]
+	disks atomic.Pointer[func() []sampler.Disk]
+}
 
 func (s *simSampler) Sample(now time.Time) (node.Stats, error) {
 	if use := s.use.Load(); use != nil {

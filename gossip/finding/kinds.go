@@ -96,12 +96,12 @@ var (
 	})
 	Disk = declare(Kind{
 		Name:           "disk",
-		Headline:       "A disk is full",
+		Headline:       "A disk is running out of space",
 		IsClusterWide:  true,
 		SparesVisitors: true,
-		Meaning: "The file system of a host's `state_dir` has no free inode, or less than 4 MiB and a " +
-			"twentieth of its size free. Uploads and sessions may fail there.",
-		Fix: "Free disk space on that host.",
+		Meaning: "A host's local disk will run out of bytes or inodes within a day at its recent rate, or " +
+			"has less than 5% and 50 GiB free. `/boot` counts only when full.",
+		Fix: "Free space there, or enlarge the disk.",
 	})
 	DNSFailover = declare(Kind{
 		Name:     "dns_failover",

@@ -37,16 +37,6 @@ func NoPeers(cfg *config.Config, s *node.Snapshot, running time.Duration) []find
 		"if one is running, compare "+where+" on both hosts, and run backhand doctor")}
 }
 
-// FullDisks reports the live nodes that announce a full disk.
-func FullDisks(s *node.Snapshot, now time.Time) (out []finding.Finding) {
-	for _, n := range s.Nodes {
-		if n.DiskFull && cluster.IsAlive(s, n, now) {
-			out = append(out, newFinding(finding.Disk, "the disk of "+n.Name+" is full", "free disk space there").About(n.Name))
-		}
-	}
-	return out
-}
-
 // DuplicateNames reports live nodes that share a name, which makes the name ambiguous.
 func DuplicateNames(s *node.Snapshot, now time.Time) (out []finding.Finding) {
 	byName := map[string][]string{}
