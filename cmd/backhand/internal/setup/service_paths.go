@@ -24,7 +24,7 @@ func (s *ServiceUser) ConnectRemedy(socket string) string {
 	}
 	var settings []string
 	switch dir := s.HiddenDir(socket); {
-	case slices.Contains(homeDirs, dir):
+	case slices.Contains(homeDirs, dir) && !slices.Contains(s.inaccessible, dir):
 		settings = append(settings, "ProtectHome=read-only")
 	case dir != "":
 		return fmt.Sprintf("the service cannot see %s, so move the socket to a directory in /run", dir)

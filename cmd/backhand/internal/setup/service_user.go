@@ -23,6 +23,7 @@ type ServiceUser struct {
 	groups []int    // the first is the primary group
 	hidden []string // directories that the service's sandbox hides
 
+	inaccessible       []string // further hidden directories, whatever ProtectHome says
 	readOnly, writable []string // directories that the sandbox protects, and the exceptions
 	provided           []string // paths that systemd creates or mounts, which look different from outside
 
@@ -43,7 +44,7 @@ func FindServiceUser(ctx context.Context) *ServiceUser {
 	defer cancel()
 	properties, err := runCommand(ctx, "systemctl", "show", "backhand.service",
 		"--property=LoadState,User,Group,UID,GID,DynamicUser,SupplementaryGroups,ProtectHome,PrivateTmp,"+
-			"ProtectSystem,ReadWritePaths,BindPaths,BindReadOnlyPaths,StateDirectory,LogsDirectory,RuntimeDirectory,CacheDirectory")
+			"InaccessiblePaths,ProtectSystem,ReadWritePaths,BindPaths,BindReadOnlyPaths,StateDirectory,LogsDirectory,RuntimeDirectory,CacheDirectory")
 	if err != nil {
 		if _, err := user.LookupGroup(keyGroup); err != nil {
 			return nil
@@ -88,6 +89,13 @@ func parseServiceUser(properties string) *ServiceUser {
 // listEntry matches an entry of a list, which systemctl quotes if it has spaces.
 var listEntry = regexp.MustCompile(`"[^"]+"|\S+`)
 
+func listPaths(value string) (paths []string) {
+	for _, path := range listEntry.FindAllString(value, -1) {
+		paths = append(paths, resolveLinks(strings.TrimLeft(strings.Trim(path, `"`), "-+")))
+	}
+	return paths
+}
+
 func (s *ServiceUser) readSandbox(unit map[string]string) {
 	switch unit["ProtectSystem"] {
 	case "strict":
@@ -103,12 +111,13 @@ func (s *ServiceUser) readSandbox(unit map[string]string) {
 	case "read-only":
 		s.readOnly = append(s.readOnly, homeDirs...)
 	}
+	for _, path := range listPaths(unit["InaccessiblePaths"]) {
+		s.inaccessible = append(s.inaccessible, strings.TrimSuffix(path, "/")+"/")
+	}
 	if cmp.Or(unit["PrivateTmp"], "no") != "no" {
 		s.hidden = append(s.hidden, "/tmp/", "/var/tmp/")
 	}
-	for _, path := range listEntry.FindAllString(unit["ReadWritePaths"], -1) {
-		s.writable = append(s.writable, resolveLinks(strings.TrimLeft(strings.Trim(path, `"`), "-+")))
-	}
+	s.writable = listPaths(unit["ReadWritePaths"])
 	for mount := range strings.FieldsSeq(unit["BindPaths"] + " " + unit["BindReadOnlyPaths"]) {
 		if parts := strings.Split(mount, ":"); len(parts) > 1 { // source:destination:options
 			s.provided = append(s.provided, parts[1])
@@ -143,7 +152,7 @@ func (s *ServiceUser) HiddenDir(file string) string {
 		return ""
 	}
 	target := resolveLinks(file)
-	for _, dir := range s.hidden {
+	for _, dir := range slices.Concat(s.inaccessible, s.hidden) {
 		if strings.HasPrefix(file, dir) || strings.HasPrefix(target, dir) {
 			return dir
 		}

@@ -60,7 +60,7 @@ func (w *wizard) printCATerms() {
 }
 
 // copyRelativeCA plans a copy of a relative --acme-ca next to the configuration. An absolute path
-// to the original would often lead to a home directory, which the service cannot see.
+// to the original would often lead to a home directory, which the service may not read.
 func (w *wizard) copyRelativeCA() error {
 	if w.opt.ACMECA == "" || filepath.IsAbs(w.opt.ACMECA) {
 		return nil
