@@ -99,6 +99,10 @@ func (r *resource) isWorseThan(other *resource) bool {
 
 // judge begins or ends the warning of r, and returns the values for one.
 func (r *resource) judge(path string, s sampler.Space, now time.Time) node.DiskWarning {
+	if s.Size == 0 { // no limit
+		*r = resource{}
+		return node.DiskWarning{}
+	}
 	r.add(s.Free, now)
 	size := s.Size - s.Reserved
 	margin := min(size/20, maxMargin)

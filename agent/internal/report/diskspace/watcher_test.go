@@ -25,7 +25,8 @@ func ramp(h, start, hours float64) float64 { return min(max((h-start)/hours, 0),
 // nightly is a file that is written at 2:00, and deleted an hour after it is complete.
 func nightly(base, size, hours float64) curve {
 	return func(h float64) float64 {
-		if h = math.Mod(h, 24); h < 3+hours {
+		h = math.Mod(h, 24)
+		if h < 3+hours {
 			return base + size*ramp(h, 2, hours)
 		}
 		return base
@@ -136,7 +137,7 @@ func TestWarningsBeginAndEnd(t *testing.T) {
 		"nearly full":  {scenario{used: func(float64) float64 { return 96 }}, "0-"},
 		"a full /boot": {scenario{path: "/boot", size: .25, used: func(float64) float64 { return .249 }}, "0-"},
 		"around the limit": {scenario{used: func(h float64) float64 {
-			return 94.5 + math.Cos(h/5)
+			return 94.5 + math.Cos(h/15)
 		}}, "0-"},
 		"backups that are never deleted": {scenario{size: 1000, used: func(h float64) float64 {
 			return 420 + 100*(math.Floor(h/24)+ramp(math.Mod(h, 24), 2, .5))
