@@ -56,12 +56,13 @@ func (a *Agent) newDNSFailover() *dnsfailover.Component {
 				}
 			}
 		},
-		SendsBeats: func(name string, addrs []netip.Addr) bool {
+		SendsBeats: func(name string, addrs []netip.Addr) (sends, isWatchOnly bool) {
 			now := time.Now()
-			return len(a.gossip.Matching(func(n *node.Node) bool {
+			nodes := a.gossip.Matching(func(n *node.Node) bool {
 				isHost := n.Name == name || slices.ContainsFunc(addrs, func(addr netip.Addr) bool { return cluster.HasAddress(n, addr) })
 				return isHost && cluster.IsLive(n, now)
-			})) > 0
+			})
+			return len(nodes) > 0, len(nodes) == 1 && cluster.IsWatchOnly(nodes[0])
 		},
 		FindNode: func(addr netip.Addr) string { return human.Printable(cluster.FindLiveNode(a.snapshot.Load(), addr)) },
 		AddEvent: func(e status.Event) {

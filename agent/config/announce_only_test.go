@@ -31,8 +31,9 @@ accept = ["10.58.4.0/24"]
 				t.Errorf("with a second origin %s, the warnings are %v", origin, got)
 			}
 		}
-		if got := parseErrors(t, text, env, opts...); len(got) != 1 || !strings.Contains(got[0], "no [[serve]]") {
-			t.Errorf("without [[serve]]: %q", got)
+		c = mustParse(t, text, env, opts...) // a host that is only watched
+		if !strings.Contains(c.Summary(), "without a local web server; only announces") {
+			t.Errorf("without [[serve]]: %s", c.Summary())
 		}
 	}
 }

@@ -80,7 +80,8 @@ func (p *parser) readDNSFailover(s *section) {
 	p.readDNSProvider(s, &f.DNS, true)
 	isLocal := func(a netip.Addr) bool { return !a.IsLoopback() && p.env.isLocalAddr(a) }
 	hasLocalAddr := slices.ContainsFunc(slices.Concat(slices.Collect(maps.Values(f.Hosts))...), isLocal)
-	if name := p.cfg.Node.Name; len(f.Hosts) > 0 && s.Has("hosts") && !hosts.Has(name) && !hasLocalAddr {
+	isListed := hasLocalAddr || f.Hosts[p.cfg.Node.Address.Addr().String()] != nil // behind NAT, as with the default
+	if name := p.cfg.Node.Name; len(f.Hosts) > 0 && s.Has("hosts") && !hosts.Has(name) && !isListed {
 		p.Warnf(s.LineOf("hosts"), "dns_failover.hosts has %s, but this node is named %q and has none of "+
 			"their addresses: add it, or set node.name", strings.Join(slices.Sorted(maps.Keys(f.Hosts)), ", "), name)
 	}

@@ -233,7 +233,7 @@ func (p *parser) checkRequiredForMode(top *section) {
 		p.Warnf(p.nodeTable.LineOf("announce_only"), "[[listen]] and [[route]] have no effect with "+
 			"node.announce_only, so no access rules apply on this host: remove them")
 	}
-	if p.announceOnly && len(p.serveTables) == 0 {
+	if p.announceOnly && len(p.serveTables) == 0 && !p.cfg.Node.AnnounceOnly { // with that setting, the host is only watched
 		p.Errorf(1, "there is no [[serve]], so there is nothing to announce: "+
 			`add [[serve]] farm = "web", origin = "http://127.0.0.1:80"`)
 	}

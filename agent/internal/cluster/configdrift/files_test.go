@@ -35,6 +35,8 @@ func TestConfigDriftFinding(t *testing.T) {
 				n.Services[0].Weight = 2
 			case 'a':
 				n.Services = append(n.Services, node.Service{Farm: "api"})
+			case 'o':
+				n.Services, n.AnnounceOnly = nil, true
 			case 'c':
 				n.Access = []node.AccessDigest{{Farm: node.FarmHash("web")}}
 			}
@@ -52,6 +54,7 @@ func TestConfigDriftFinding(t *testing.T) {
 		{"too few nodes to judge", "1 1 2", ""},
 		{"fronts have a separate file", "1 1 1 1 f2 f2", ""},
 		{"one balancer of four", "1 f2 f2 f2 f3", "1 of 4 hosts that serve no farm"},
+		{"hosts that are only watched", "o1 o1 o1 o2", ""},
 		{"a label", "1 1 1 1 l2", ""},
 		{"a weight", "1 1 1 1 w2", ""},
 		{"a further farm", "1 1 1 1 a2", ""},

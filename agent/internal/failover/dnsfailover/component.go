@@ -21,8 +21,9 @@ type Component struct {
 	component.Base
 	Condition func(name string) Condition
 	Watch     func(context.Context) // keeps Condition up to date while the feature is on
-	// SendsBeats reports whether a live node has the name or one of the addresses.
-	SendsBeats func(name string, addrs []netip.Addr) bool
+	// SendsBeats reports whether a live node has the name or one of the addresses, and whether
+	// that node has joined only to be seen.
+	SendsBeats func(name string, addrs []netip.Addr) (sends, isWatchOnly bool)
 	FindNode   func(netip.Addr) string // returns the name of a live node, or ""
 	NewSolver  func(config.ACMEDNS) *dnszone.Solver
 	Dial       outside.DialFunc
@@ -67,7 +68,7 @@ func (c *Component) restartKeepers(g *component.Group, f config.DNSFailover) {
 		c.stops = append(c.stops, g.Go(c.Watch))
 		c.memory.forget(func(addr netip.Addr) bool { return !keepers[0].history.isOurs(addr) })
 	}
-	sendsBeats := func(host string) bool { return c.SendsBeats(host, allAddresses(f, host)) }
+	sendsBeats := func(host string) (sends, isWatchOnly bool) { return c.SendsBeats(host, allAddresses(f, host)) }
 	for _, k := range keepers {
 		p := prober{outside.NewProber(k.name, c.Dial), f.Port, f.TLS, sendsBeats}
 		k.probeAll = p.probeAll

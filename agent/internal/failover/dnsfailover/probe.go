@@ -12,7 +12,8 @@ import (
 // response is the result of a probe.
 type response struct {
 	outside.Response
-	sendsBeats bool
+	sendsBeats  bool
+	isWatchOnly bool // it is in the list of hosts, but is not meant to be in DNS
 }
 
 // responds reports whether the host itself has responded. The kernel accepts connections for a
@@ -37,7 +38,7 @@ type prober struct {
 	*outside.Prober
 	port       uint16
 	useTLS     bool
-	sendsBeats func(host string) bool
+	sendsBeats func(host string) (sends, isWatchOnly bool)
 }
 
 func (p prober) probeAll(ctx context.Context, peers []*peer) []response {
@@ -47,7 +48,9 @@ func (p prober) probeAll(ctx context.Context, peers []*peer) []response {
 	var wg sync.WaitGroup
 	for i, peer := range peers {
 		wg.Go(func() {
-			responses[i] = response{p.Probe(ctx, netip.AddrPortFrom(peer.addr, p.port), p.useTLS), p.sendsBeats(peer.name)}
+			r := &responses[i]
+			r.Response = p.Probe(ctx, netip.AddrPortFrom(peer.addr, p.port), p.useTLS)
+			r.sendsBeats, r.isWatchOnly = p.sendsBeats(peer.name)
 		})
 	}
 	wg.Wait()

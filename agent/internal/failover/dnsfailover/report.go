@@ -183,6 +183,7 @@ func (k *keeper) reportPeers(report reportFunc) {
 				remedy = "repair that host, or remove its record; with dns_failover.provider, agents remove it"
 			}
 			report(remedy, "%s points at %v (%s), which %s on port %d", k.name, p.addr, name, fault, k.settings.Port)
+		case p.isWatchOnly:
 		case p.sendsBeats:
 			report(remedy, "%s omits %v (%s), which sends beats but %s on port %d", k.name, p.addr, name, fault, k.settings.Port)
 		case k.memory.expects(p.addr):
@@ -212,6 +213,9 @@ func (k *keeper) listAddresses(d decision, now time.Time) (list []status.DNSAddr
 		add(k.host, h.own, h.lostRounds < riseRounds, k.explainAbsence(d))
 	}
 	for _, p := range h.peers {
+		if p.isWatchOnly && !h.isPublished(p.addr) {
+			continue
+		}
 		reason := p.describeFault()
 		if left := p.cachedUntil.Sub(now); !p.responds() && left > time.Second {
 			reason += fmt.Sprintf(", and clients that have cached it can fail for another %v", left.Round(time.Second))
