@@ -28,8 +28,8 @@ func setupCommand() *cli.Command {
 		Name: "setup", Usage: "write this host's first configuration file, or add a site or a host",
 		Description: "Writes a short configuration file and a key, runs 'backhand check' and " +
 			"'backhand doctor', and prints the commands for the other hosts. In a terminal it " +
-			"asks for the host's role, unless you give --balancer, --origin, --server or " +
-			"--announce. It " +
+			"asks for the host's role, unless you give --balancer, --origin, --server, " +
+			"--announce or --watch-only. It " +
 			"never overwrites an existing configuration or key file.\n\n" +
 			"On a host that is set up, --origin with --domain adds a site as a file in conf.d, or " +
 			"updates it. On a front, --domain alone adds HTTPS to its site, or with --farm " +
@@ -71,6 +71,10 @@ func setupCommand() *cli.Command {
 			&cli.BoolFlag{
 				Name:  "announce",
 				Usage: "make this host a member whose web server keeps its port; the agent does not proxy",
+			},
+			&cli.BoolFlag{
+				Name:  "watch-only",
+				Usage: "only show this host's load and disks, as for a database; with --add-peer, the added host's",
 			},
 			&cli.BoolFlag{
 				Name:  "no-clients",
@@ -145,7 +149,7 @@ func runSetup(c *cli.Context) error {
 		ConfigPath: file, Cluster: c.String("cluster"), Farm: c.String("farm"),
 		Address: c.String("address"), Port: c.Int("port"), Peers: c.StringSlice("peer"),
 		Balancer: c.Bool("balancer"), Shared: c.StringSlice("shared"),
-		Origin: c.String("origin"), Announce: c.Bool("announce"), NoClients: c.Bool("no-clients"),
+		Origin: c.String("origin"), Announce: c.Bool("announce"), NoClients: c.Bool("no-clients"), WatchOnly: c.Bool("watch-only"),
 		Servers: c.StringSlice("server"), Domains: c.StringSlice("domain"), Email: c.String("email"),
 		ACMEDirectory: c.String("acme-directory"), ACMECA: c.String("acme-ca"),
 		AddPeers: c.StringSlice("add-peer"), RemovePeers: c.StringSlice("remove-peer"), Behind: c.String("behind"),

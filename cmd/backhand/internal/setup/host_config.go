@@ -40,6 +40,7 @@ type hostConfig struct {
 	NoClients     bool   // only other agents may send requests
 	Shared        []string
 	Announce      bool // the web server keeps Address, and the agent opens no TCP port
+	WatchOnly     bool // with Announce: there is no web server either
 
 	Servers     []string // URLs of static servers
 	ServerCheck healthCheck
@@ -128,7 +129,11 @@ cluster = {{toml .Cluster}}
 include = [{{toml (print .IncludeDir "/*.toml")}}]
 {{end}}{{if not .Standalone}}
 [node]
-{{if .Announce -}}
+{{if .WatchOnly -}}
+# Without a [[serve]], the agent only reports this host's load and disks. It opens no TCP port.
+announce_only = true
+# The address by which other agents know this host. The port is unused.
+{{else if .Announce -}}
 # The agent only reports this host's load and health. It does not proxy.
 announce_only = true
 # The address at which fronts reach the web server.

@@ -29,6 +29,7 @@ type Options struct {
 	Shared              []string
 	Origin              string
 	Announce, NoClients bool
+	WatchOnly           bool
 	Servers             []string
 
 	Domains                      []string
@@ -71,7 +72,7 @@ func (o Options) namesSite() bool { return len(o.Domains) > 0 || (o.HasOrigin &&
 
 // hasFlagsForNewFile reports whether a flag is set that applies only to a new configuration.
 func (o Options) hasFlagsForNewFile() bool {
-	setsRole := o.Announce || o.NoClients
+	setsRole := o.Announce || o.NoClients || (o.WatchOnly && len(o.AddPeers) == 0)
 	setsCluster := o.HasKeys || o.NoKeys || len(o.Servers) > 0
 	if setsRole || setsCluster {
 		return true

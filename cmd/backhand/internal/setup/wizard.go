@@ -26,16 +26,24 @@ import (
 func Run(ctx context.Context, opt Options, env Env) error {
 	w := &wizard{ctx: ctx, opt: opt, env: env, out: env.Stdout, startServices: opt.Start || opt.Move}
 	w.newFiles, w.origins = map[string]string{}, map[string]healthcheck.Config{}
+	if opt.WatchOnly {
+		if err := opt.checkWatchOnlyFlags(); err != nil {
+			return err
+		}
+	}
 	if opt.changesFile() {
 		return w.amend()
 	}
 	w.config.IncludeDir = filepath.Join(filepath.Dir(opt.ConfigPath), "conf.d")
-	err := w.runSteps(
+	steps := []func() error{
 		w.checkPreconditions, w.checkEdgeFlags, w.chooseAddress, w.inspectHost, w.chooseRole, w.chooseKeys,
 		w.planMove, w.validateConfig, w.editWebServer, w.checkOrigin, w.compareWithCluster, w.describeEncryption,
 		w.chooseMove, w.chooseDomains, w.chooseCopies, w.chooseChecks, w.chooseSitemap, w.configureEdge,
-	)
-	if err != nil {
+	}
+	if opt.WatchOnly {
+		steps = []func() error{w.checkPreconditions, w.checkEdgeFlags, w.chooseAddress, w.configureWatchOnly, w.chooseKeys, w.validateConfig}
+	}
+	if err := w.runSteps(steps...); err != nil {
 		return err
 	}
 	if opt.DryRun {
@@ -243,6 +251,10 @@ func (w *wizard) startAndVerify() error {
 	if !w.startServices {
 		w.printStartCommands()
 	}
+	if w.config.WatchOnly {
+		w.printWatchOnlySteps()
+		return nil
+	}
 	if w.config.Announce {
 		fmt.Fprint(w.out, announceAdvice)
 	}
@@ -269,14 +281,14 @@ func (w *wizard) checkPreconditions() error {
 	case w.startServices && w.opt.ConfigPath != w.env.ServiceConfigPath:
 		return usagef("setup: the service reads %s: omit --config, or omit --start and --move",
 			w.env.ServiceConfigPath)
-	case w.opt.Balancer || w.opt.HasOrigin || w.opt.Announce || len(w.opt.Servers) > 0:
+	case w.opt.Balancer || w.opt.HasOrigin || w.opt.Announce || w.opt.WatchOnly || len(w.opt.Servers) > 0:
 		if len(w.opt.Domains) == 0 && w.opt.Email+w.opt.ACMEDirectory+w.opt.ACMECA != "" {
 			return usagef("setup: --email, --acme-directory and --acme-ca are for certificates: add --domain")
 		}
 		return nil
 	}
 	if !w.env.IsTerminal {
-		return usagef("setup: use --balancer, --origin %s or both, or --server or --announce, "+
+		return usagef("setup: use --balancer, --origin %s or both, or --server, --announce or --watch-only, "+
 			"or run setup in a terminal", DefaultOriginURL)
 	}
 	w.input = bufio.NewScanner(w.env.Stdin)

@@ -82,6 +82,9 @@ func (w *wizard) amend() error {
 	w.printEdgeSteps()
 	w.printSiteSteps()
 	w.printCopySteps(old)
+	if w.opt.WatchOnly {
+		w.printWatchOnlyCommand()
+	}
 	return nil
 }
 
@@ -173,6 +176,9 @@ func (w *wizard) amendHosts() error {
 		for _, list := range trustLists {
 			w.text.removeAddress(list.table, list.key, addr)
 		}
+	}
+	if w.opt.WatchOnly && w.parseText() != nil {
+		w.pinFailoverHosts()
 	}
 	if err := w.parseText(); err != nil {
 		return err

@@ -24,7 +24,7 @@ func (w *wizard) printCopySteps(old *config.Config) {
 		alike = nil
 	}
 	for _, h := range cfg.Hosts {
-		if h[0] != cfg.Node.Address.Addr() && !slices.Contains(unlike, h[0]) {
+		if h[0] != cfg.Node.Address.Addr() && !slices.Contains(unlike, h[0]) && !w.isAddedToWatch(h) {
 			alike = append(alike, h[len(h)-1])
 		}
 	}
@@ -43,6 +43,7 @@ func (w *wizard) printCopySteps(old *config.Config) {
 	}
 	switch {
 	case len(cfg.Hosts) == 1 && len(cfg.Gossip.Send) == 0, cfg.Gossip.Alone():
+	case w.opt.WatchOnly && len(alike) == 0:
 	case w.config.Origin != "" && (len(cfg.Route) == 0 || len(w.config.Domains) == 0):
 		fmt.Fprintf(w.out, "\nRepeat this command on each other host that runs the application. If the farm is new, then run\n"+
 			"'backhand setup --domain %s --farm %s' on a front.\n", cmp.Or(cmp.Or(w.config.Domains...), "NAME"), w.config.Farm)
@@ -61,7 +62,7 @@ func (w *wizard) printCopySteps(old *config.Config) {
 		fmt.Fprintln(w.out)
 		if w.config.Origin != "" {
 			fmt.Fprintln(w.out, "Start the application on each host.")
-		} else if len(w.opt.AddPeers) > 0 {
+		} else if len(w.opt.AddPeers) > 0 && !w.opt.WatchOnly {
 			fmt.Fprintln(w.out, "Install backhand on each new host, and start the application.")
 		}
 		fmt.Fprintf(w.out, "Copy the configuration and the secrets to %s:\n", recipients)
@@ -72,6 +73,12 @@ func (w *wizard) printCopySteps(old *config.Config) {
 			fmt.Fprintln(w.out, " ", w.copyCommand(addr.String(), edits))
 		}
 		fmt.Fprintln(w.out, "If sudo needs a password there, see three-servers.md in the manual.")
+	}
+	if w.opt.WatchOnly { // the new hosts get neither these files nor a DNS record
+		if len(unlike) > 0 {
+			fmt.Fprintln(w.out, "On a running host with other roles, repeat this setup command.")
+		}
+		return
 	}
 	if len(w.opt.AddPeers)+len(w.opt.RemovePeers) > 0 && len(cfg.Hosts) > 1 {
 		fmt.Fprintln(w.out, "On a host with other roles, repeat this setup command instead.")
@@ -111,8 +118,9 @@ func groupByRole(view *status.View) (alike, others []netip.Addr) {
 // listEditCommands returns the commands that give another host the edits of this one's nginx or Apache.
 // A new host or site needs them before it gets requests, or strangers could open its local pages.
 func (w *wizard) listEditCommands() (all []string) {
+	addsWebServer := len(w.opt.AddPeers) > 0 && !w.opt.WatchOnly
 	for _, serve := range w.parsed.Serve {
-		if len(w.opt.AddPeers) == 0 && (w.config.Origin == "" || serve.Farm != w.config.Farm) {
+		if !addsWebServer && (w.config.Origin == "" || serve.Farm != w.config.Farm) {
 			continue
 		}
 		if e, _ := planOriginEdit(w.ctx, serve); e != nil {

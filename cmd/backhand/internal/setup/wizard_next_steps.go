@@ -44,6 +44,10 @@ func (w *wizard) printStartCommands() {
 // printOtherHostCommands prints the setup commands for the other hosts. They contain no keys.
 func (w *wizard) printOtherHostCommands() {
 	cfg := &w.config
+	if cfg.WatchOnly {
+		w.printWatchOnlySteps()
+		return
+	}
 	if len(cfg.Hosts) == 1 && w.generatedKey && !cfg.Multicast {
 		fmt.Fprintln(w.out, "\nRun 'backhand status' to see the site's state. To add a site, repeat this command with its\n"+
 			"--origin and --domain. To add a host, run 'backhand setup --add-peer ADDRESS' here;\nthree-servers.md in the manual says what the application needs first.")

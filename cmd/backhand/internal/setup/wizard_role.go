@@ -53,7 +53,8 @@ func (w *wizard) chooseRole() error {
 	case cfg.Announce:
 		return w.configureAnnouncing()
 	case !cfg.Balancer && cfg.Origin == "":
-		return usagef("setup: a host that is neither a web server nor a front needs no agent")
+		return usagef("setup: a host that is neither a web server nor a front needs no agent; " +
+			"to see its load anyway, use --watch-only")
 	case cfg.NoClients && cfg.Balancer:
 		return usagef("setup: a front must accept clients: remove --no-clients")
 	case slices.Contains(cfg.Shared, cfg.Address.Addr().String()):
