@@ -16,7 +16,7 @@ require (
 	github.com/hashicorp/go-msgpack/v2 v2.1.5 // validates the headers of memberlist messages before memberlist decodes them
 	github.com/hashicorp/go-sockaddr v1.0.7 // address templates in node.address and gossip.accept
 	github.com/hashicorp/memberlist v0.7.0 // membership and failure detection on networks without multicast
-	github.com/klauspost/compress v1.20.1 // gzip and zstd compression of responses
+	github.com/klauspost/compress v1.20.1 // gzip and zstd compression of responses; Snappy for the history
 	github.com/letsencrypt/pebble/v2 v2.10.3 // tests: an ACME certificate authority
 	github.com/mdlayher/netlink v1.7.3-0.20250113171957-fbb4dce95f42 // sets a deadline for the calls of nftables
 	github.com/mdlayher/packet v1.2.0 // sends ARP and neighbour discovery packets for shared addresses

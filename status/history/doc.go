@@ -20,6 +20,7 @@
 //
 //	start, in Unix seconds
 //	the seconds that were observed, in hundredths
+//	the rest, as one block of Snappy:
 //	list of strings
 //	lists of the sites, the farms and the hosts; each entry has:
 //	   list of indexes of strings

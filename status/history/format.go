@@ -5,7 +5,10 @@ import (
 	"encoding/binary"
 	"hash/crc32"
 	"math"
+	"slices"
 	"time"
+
+	"github.com/klauspost/compress/snappy"
 
 	"backhand/gossip/node"
 	"backhand/gossip/text/human"
@@ -90,8 +93,9 @@ func appendFrame(dst []byte, r *Record) []byte {
 		e.addTexts(h.texts(&name))
 		e.addNumbers(h.numbers())
 	}
+	lists := slices.Concat(binary.AppendUvarint(nil, uint64(len(e.indexes))), e.texts, e.entries)
 	body := appendHundredths(binary.AppendUvarint(nil, uint64(max(r.Start.Unix(), 0))), r.Seconds)
-	body = append(append(binary.AppendUvarint(body, uint64(len(e.indexes))), e.texts...), e.entries...)
+	body = append(body, snappy.Encode(nil, lists)...)
 	dst = binary.BigEndian.AppendUint32(append(dst, magic...), uint32(len(body)))
 	return append(binary.BigEndian.AppendUint32(dst, crc32.ChecksumIEEE(body)), body...)
 }
@@ -125,49 +129,60 @@ func (d *decoder) readTexts(all []*string) {
 
 func (d *decoder) readNumbers(all []*float64) {
 	for i := range d.count() {
-		if n := d.number(); i < len(all) {
+		n := d.number()
+		if i < len(all) {
 			*all[i] = float64(n) / 100
 		}
 	}
 }
 
-// readEntries adds the entries of a record to r. names has the strings of earlier records.
+// readEntries sets the entries of r. names has the strings of earlier records.
 func (d *decoder) readEntries(r *Record, names map[string]string) {
-	for range d.count() {
+	d.texts = make([]string, d.count())
+	for i := range d.texts {
 		size := d.count()
 		text, ok := names[string(d.b[:size])]
 		if !ok {
 			text = cleanLines(d.b[:size])
 			names[string(d.b[:size])] = text
 		}
-		d.texts, d.b = append(d.texts, text), d.b[size:]
+		d.texts[i], d.b = text, d.b[size:]
 	}
-	for range d.count() {
-		var site Site
-		var t node.PageTally
-		d.readTexts(site.texts())
+	// The lists of fields are made once, and each entry is read into the same variables.
+	var (
+		name  string
+		site  Site
+		t     node.PageTally
+		f     Farm
+		h     Host
+	)
+	n, texts, fields := d.count(), site.texts(), t.Fields()
+	r.Sites = make(map[Site]node.PageTally, min(n, MaxSites))
+	for range min(n, MaxSites) {
+		site, t = Site{}, node.PageTally{}
+		d.readTexts(texts)
 		for i := range d.count() {
-			if n, fields := d.number(), t.Fields(); i < len(fields) {
+			if n := d.number(); i < len(fields) {
 				*fields[i] = n
 			}
 		}
-		r.AddSite(site, t)
+		r.Sites[site] = t
 	}
-	for range d.count() {
-		var name string
-		var f Farm
-		d.readTexts([]*string{&name})
-		d.readNumbers(f.numbers())
-		if _, ok := find(&r.Farms, name, MaxSites); ok {
-			r.Farms[name] = f
-		}
+	n, texts, numbers := d.count(), []*string{&name}, f.numbers()
+	r.Farms = make(map[string]Farm, min(n, MaxSites))
+	for range min(n, MaxSites) {
+		name, f = "", Farm{}
+		d.readTexts(texts)
+		d.readNumbers(numbers)
+		r.Farms[name] = f
 	}
-	for range d.count() {
-		var name string
-		var h Host
-		d.readTexts(h.texts(&name))
-		d.readNumbers(h.numbers())
-		r.AddHost(name, h)
+	n, texts, numbers = d.count(), h.texts(&name), h.numbers()
+	r.Hosts = make(map[string]Host, min(n, MaxHosts))
+	for range min(n, MaxHosts) {
+		name, h = "", Host{}
+		d.readTexts(texts)
+		d.readNumbers(numbers)
+		r.Hosts[name] = h
 	}
 }
 
@@ -184,6 +199,7 @@ func cleanLines(text []byte) string {
 // order of the file.
 func parseFrames(file []byte, from, until time.Time) (records []*Record) {
 	names := map[string]string{}
+	var buffer []byte
 	for {
 		i := bytes.Index(file, []byte(magic))
 		if i < 0 || len(file)-i < frameHeaderSize {
@@ -198,9 +214,12 @@ func parseFrames(file []byte, from, until time.Time) (records []*Record) {
 		file = rest[size:]
 		d := decoder{b: rest[:size]}
 		r := &Record{Start: time.Unix(int64(d.number()), 0), Seconds: float64(d.number()) / 100}
-		if !r.Start.Before(from) && r.Start.Before(until) && r.Seconds > 0 {
-			d.readEntries(r, names)
-			records = append(records, r)
+		if n, _ := snappy.DecodedLen(d.b); r.Start.Before(from) || !r.Start.Before(until) || r.Seconds == 0 || n > maxRecordSize {
+			continue
+		}
+		if lists, err := snappy.Decode(buffer, d.b); err == nil {
+			(&decoder{b: lists}).readEntries(r, names)
+			records, buffer = append(records, r), lists[:cap(lists)]
 		}
 	}
 }
