@@ -188,13 +188,17 @@
 // Type 10 has the measurements from which receivers derive the host's other work, in any one part
 // that has room. The shares are in ten-thousandths; see [node.HostUse] for their meaning:
 //
-//	4  usable CPUs in thousandths, not 0 and at most 65536 CPUs
+//	4  usable CPUs in thousandths, at most 65536 CPUs; 0 if only the disk is known
 //	2  share of them in use
 //	2  share of the wanted CPU time that was stolen
 //	2  share of the time in which a task waited for the disk
 //	2  the same for memory
 //	   unit or container, string of at most 128 bytes: letters, digits and the characters :-_.\@
 //	2  mean number of running health checks, in thousandths; missing before 2.0
+//	   the fullest disk, missing before 2.0: mount point, string of at most 64 bytes
+//	2  its share in use
+//	1  number of warnings; each has a mount point, flags (1; bit 0 means inodes), the share in
+//	   use (2), the free bytes or inodes (8), and the seconds until the disk is full (4)
 //
 // Type 11 has running totals of pages, in at most 700 bytes and in any one part that has room. A
 // node with more of them announces them in rotation. For each [node.PageCount]:
