@@ -62,7 +62,7 @@ func (a *Agent) newDNSFailover() *dnsfailover.Component {
 				isHost := n.Name == name || slices.ContainsFunc(addrs, func(addr netip.Addr) bool { return cluster.HasAddress(n, addr) })
 				return isHost && cluster.IsLive(n, now)
 			})
-			return len(nodes) > 0, len(nodes) == 1 && cluster.IsWatchOnly(nodes[0])
+			return len(nodes) > 0, len(nodes) == 1 && nodes[0].IsWatchOnly()
 		},
 		FindNode: func(addr netip.Addr) string { return human.Printable(cluster.FindLiveNode(a.snapshot.Load(), addr)) },
 		AddEvent: func(e status.Event) {

@@ -134,7 +134,7 @@ func TestSimulatedSlowSpellsAreToldApart(t *testing.T) {
 			s.database.sampler.use.Store(&node.HostUse{Cores: 2, CPU: 1, Unit: "backup.service"})
 			s.delayAll(time.Second)
 		}, func(s *timedSite) { s.database.sampler.use.Store(&node.HostUse{Cores: 2}) }},
-		{"a crowd", "overload", ", as requests rose from 3.", "", func(s *timedSite) { s.rate.Store(82 * 60) }, func(s *timedSite) { s.rate.Store(200) }},
+		{"a crowd", "overload", ", as requests rose from 3.", "", func(s *timedSite) { s.rate.Store(110 * 60) }, func(s *timedSite) { s.rate.Store(200) }},
 		{"one member", "host", ", but only on www2.", "", func(s *timedSite) { s.delays[1].Store(int64(time.Second)) }, nil},
 		{"a release", "release", " after the deployment of v2.", "", func(s *timedSite) {
 			s.beforeInstall = func(h *simHost, _ release) { s.delays[slices.Index(s.members, h)].Store(int64(600 * time.Millisecond)) }
@@ -157,7 +157,8 @@ func TestSimulatedSlowSpellsAreToldApart(t *testing.T) {
 					t.Errorf("during the spell, the status says %s", live)
 				}
 				ended := time.Now()
-				if s.delayAll(0); tt.end != nil {
+				s.delayAll(0)
+				if tt.end != nil {
 					tt.end(s)
 				}
 				time.Sleep(3 * time.Minute)
@@ -184,7 +185,7 @@ func TestSimulatedLongSlowSpellSendsOneMessage(t *testing.T) {
 		hosts           int
 		visitsPerMinute int64
 		lasts           time.Duration
-	}{{1, 1, 3 * time.Hour}, {2, 60, 20 * time.Minute}} {
+	}{{1, 1, 2 * time.Hour}, {2, 60, 20 * time.Minute}} {
 		t.Run(fmt.Sprint(tt.hosts, " hosts"), func(t *testing.T) {
 			t.Parallel()
 			simulate(t, 1, func(c *simCluster) {
@@ -250,7 +251,7 @@ func TestSimulatedExportsAndCacheMissesAreNoSlowness(t *testing.T) {
 func TestSimulatedHistoryKnowsWhetherAHostMayBeLost(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
-	for visitsPerSecond, want := range map[int64]string{6: "yes", 32: "no"} {
+	for visitsPerSecond, want := range map[int64]string{3: "yes", 32: "no"} {
 		t.Run(want, func(t *testing.T) {
 			t.Parallel()
 			simulate(t, 1, func(c *simCluster) {

@@ -15,6 +15,7 @@ import (
 	"backhand/agent/internal/process/component"
 	"backhand/agent/internal/process/statedir"
 	"backhand/agent/internal/process/upgrade"
+	"backhand/agent/internal/report/archive"
 	"backhand/agent/internal/report/notify"
 	"backhand/gossip/finding"
 )
@@ -22,7 +23,7 @@ import (
 // The files in state_dir that apply to one cluster. The others describe the host.
 var (
 	decisionFiles = []string{splits.TableFile, bans.SharedFile, bans.LocalFile, farmstore.FileName}
-	clusterFiles  = append([]string{splits.RoutesFile, deploy.RosterFile, notify.File, transports.PeersFile}, decisionFiles...)
+	clusterFiles  = append([]string{splits.RoutesFile, deploy.RosterFile, notify.File, archive.SpellsFile, transports.PeersFile}, decisionFiles...)
 )
 
 // stateSaver is the component that retries failed writes to state_dir.

@@ -291,7 +291,7 @@ func (t *Table) mergePart(e *tableEntry, b *wire.Beat) {
 func (e *tableEntry) mergeHostUse(from *node.Stats, whole bool) {
 	switch age := e.round - e.useRound; {
 	case e.detail == nil:
-	case from.Use.Cores > 0:
+	case from.Use.Cores > 0 || from.Disk.Path != "":
 		e.detail.Stats.Use, e.detail.Stats.Disk, e.useRound = from.Use, from.Disk, e.round
 	case whole && age > 0, age > node.SilentBeats:
 		e.detail.Stats.Use, e.detail.Stats.Disk = node.HostUse{}, node.Disk{}

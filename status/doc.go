@@ -11,6 +11,9 @@
 //	verdict.go         derives the overall health and its causes
 //	headline.go        says what those mean for visitors
 //	history*.go        samples once per second and records rates, routing and events (events.go)
+//	slow_*.go          judges slow spells from the pages in beats (page_counts.go, page_speed.go)
+//	spare.go           says whether a farm could lose a member
+//	timeline*.go       tells a period of the stored history, which history_steps.go fills
 //	host_load.go       records each host's load, and recognizes other work and joins
 //	view*.go           builds the View; metrics*.go exports the same data to Prometheus
 //

@@ -20,7 +20,7 @@ type Event struct {
 	Until  time.Time `json:"until,omitzero"` // zero while ongoing; At if instantaneous
 	Member string    `json:"member,omitempty"`
 	Farm   string    `json:"farm,omitempty"`
-	// State is a [State], "failing", "errors", "hanging", "slow", "denied", "handshake", "maintenance",
+	// State is a [State], "failing", "errors", "hanging", "slow", "overload", "denied", "handshake", "maintenance",
 	// "joined", "loaded" (by other work), or an action such as "drain" or "reload".
 	State string `json:"state"`
 	Why   string `json:"why,omitempty"`
@@ -80,26 +80,17 @@ func (l *eventLog) publish(e *Event) {
 // begin adds an ongoing event, or continues the same event if a restart or an upgrade has
 // interrupted it. After a long interruption, only the start time can prove that it is the same.
 func (l *eventLog) begin(e Event, now time.Time) *Event {
-	if old := l.resume(e, now, eventResumeWindow); old != nil {
-		return old
-	}
-	return l.add(e)
-}
-
-// resume reopens and returns an event like e that was interrupted within the window around now, or
-// returns nil.
-func (l *eventLog) resume(e Event, now time.Time, window time.Duration) *Event {
 	for _, old := range l.list {
 		if !old.EndUnknown || old.Member != e.Member || old.Farm != e.Farm || old.State != e.State {
 			continue
 		}
-		if now.Sub(old.Until).Abs() <= window || e.At.Sub(old.At).Abs() < time.Second {
+		if now.Sub(old.Until).Abs() <= eventResumeWindow || e.At.Sub(old.At).Abs() < time.Second {
 			old.EndUnknown = false
 			l.setEnd(old, time.Time{})
 			return old
 		}
 	}
-	return nil
+	return l.add(e)
 }
 
 // setEnd ends an event, or reopens it if until is zero.

@@ -32,6 +32,7 @@ type farmHistory struct {
 	onset         onset
 	diagnosedAt   time.Time // the last sample with a known cause
 
+	queue        queueSpell
 	busy         period    // the farm is near its capacity
 	downAt       time.Time // the last sample with an outage for another reason
 	overloadedAt time.Time // the last one with that diagnosis
@@ -80,6 +81,7 @@ func (h *History) recordFarms(cs *clusterStatus, elapsed time.Duration) {
 		p.recordResults(f, cs.now, elapsed)
 		p.recordOnset(cs, f)
 		p.recordSpare(f, cs.now)
+		p.recordQueue(cs, f)
 		d := cs.diagnoseNow(f)
 		if d.code != "" && d.code != diagnosisUnclear {
 			p.diagnosedAt = cs.now
@@ -92,6 +94,11 @@ func (h *History) recordFarms(cs *clusterStatus, elapsed time.Duration) {
 			p.overloadedAt = cs.now
 		case cs.findOverload(f) == nil && (f.hasOutage() || f.availableMembers == 0):
 			p.downAt = cs.now
+		}
+	}
+	for name, p := range h.farms {
+		if all[name] == nil {
+			p.queue.end(&h.events)
 		}
 	}
 	h.farms = all

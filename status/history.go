@@ -210,7 +210,6 @@ func (h *History) recordSample(s *node.Snapshot, info *Info, now time.Time) {
 		h.firstSampleAt, h.lastSampleAt = now, now.Add(-sampleInterval)
 		h.members, h.outages = map[memberKey]*memberHistory{}, map[causeKey]*Event{}
 		h.hosts, h.denied = map[node.ID]*hostHistory{}, map[string]*counterRate{}
-		h.speeds, h.pageCounts = map[string]*farmSpeed{}, pageCounts{}
 	}
 	elapsed := now.Sub(h.lastSampleAt)
 	if s.Clock(now).Before(now) || elapsed < sampleInterval/2 {

@@ -11,25 +11,27 @@ import (
 	"testing"
 )
 
-// Scripts rely on the keys that the manual lists, so its table must have exactly those of View.
+// Scripts rely on the keys that the manual lists, so its tables must have exactly those of the types.
 func TestManualListsJSONKeys(t *testing.T) {
-	listed, actual := manualJSONKeys(t), jsonKeys("", reflect.TypeFor[View]())
-	for _, key := range actual {
-		if !slices.Contains(listed, key) {
-			t.Errorf("reference/status.md does not list the JSON key %s", key)
+	for page, typ := range map[string]reflect.Type{"status.md": reflect.TypeFor[View](), "history.md": reflect.TypeFor[Timeline]()} {
+		listed, actual := manualJSONKeys(t, page), jsonKeys("", typ)
+		for _, key := range actual {
+			if !slices.Contains(listed, key) {
+				t.Errorf("reference/%s does not list the JSON key %s", page, key)
+			}
 		}
-	}
-	for _, key := range listed {
-		if !slices.Contains(actual, key) {
-			t.Errorf("reference/status.md lists %s, which the JSON does not have", key)
+		for _, key := range listed {
+			if !slices.Contains(actual, key) {
+				t.Errorf("reference/%s lists %s, which the JSON does not have", page, key)
+			}
 		}
 	}
 }
 
 // manualJSONKeys returns the keys in the manual's table, as paths such as "rows.host.cpus".
-func manualJSONKeys(t *testing.T) []string {
+func manualJSONKeys(t *testing.T, file string) []string {
 	t.Helper()
-	page, err := os.ReadFile("../contrib/docs/reference/status.md")
+	page, err := os.ReadFile("../contrib/docs/reference/" + file)
 	if err != nil {
 		t.Fatal(err)
 	}

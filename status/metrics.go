@@ -65,7 +65,7 @@ func NewMetrics(src Source) *Metrics { return newMetrics(src, time.Now) }
 
 func newMetrics(src Source, now func() time.Time) *Metrics {
 	m := &Metrics{registry: prometheus.NewRegistry(), requestMetrics: newRequestMetrics(), faults: newFaultCollector(now), clientSamples: new(clientSamples)}
-	m.history = &History{src: src, requestMetrics: m.requestMetrics}
+	m.history = &History{src: src, requestMetrics: m.requestMetrics, speeds: map[string]*farmSpeed{}, pageCounts: pageCounts{}}
 	m.history.KeepIn(func() string { return "" })
 	m.registry.MustRegister(
 		m.requestMetrics,

@@ -56,7 +56,7 @@ func newAlertingMetrics() *alertingMetrics {
 		"Utilization of the farm's available members, from 0 to 1. Absent if unknown.",
 		"farm")
 	u.spareMembers = d("backhand_farm_members_spare",
-		"Members that the farm could lose, largest first, with the rest staying below 95% "+
+		"Members that the farm could lose, largest first, with the rest staying below 75% "+
 			"utilization. Absent if unknown.", "farm")
 	u.outOfServiceSince = d("backhand_member_out_timestamp_seconds",
 		"When a member, or a node without a farm, went out of service, as a Unix timestamp. "+

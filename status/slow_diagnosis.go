@@ -2,7 +2,6 @@ package status
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -21,6 +20,9 @@ const (
 	minMeanwhileShare = 0.25
 	maxMeanwhileHosts = 2
 )
+
+// riseText begins the account of a spell that more requests explain. Stored events have it.
+const riseText = ", as requests rose "
 
 // slowDiagnosis is the likely cause of a slow spell.
 type slowDiagnosis struct {
@@ -44,6 +46,7 @@ type slowEvidence struct {
 
 	releases []Release
 	leading  slowDiagnosis // the latest with the most votes
+	isFinal  bool          // leading is from an earlier process, and nothing else is known
 }
 
 // hostWork is other work on a named host.
@@ -100,8 +103,11 @@ func (e *slowEvidence) diagnose(f *farmStatus, p *farmSpeed) slowDiagnosis {
 	if !hasRisen && e.usual.utilization >= nearlyFullShare && rate > levelFactor*e.longRate+rateNoise {
 		before, hasRisen = e.longRate, true
 	}
-	rise := fmt.Sprintf("from %s/s to %s/s", FormatRate(before), FormatRate(rate))
 	isLoaded, hasTimelyMember := e.busy/e.seconds >= minLoadedShare, p.hasTimelyMember()
+	if h := f.history; h != nil && h.queue.explains(s.since) { // those who have waited longest are served last
+		before, rate, hasRisen, isLoaded, hasTimelyMember = h.queue.usualRate, h.queue.highestRate, true, true, false
+	}
+	rise := describeRise(before, rate)
 	missing := f.findMissingMembers(s.since)
 	where := " on all hosts"
 	if len(f.members) == 1 {
@@ -111,7 +117,7 @@ func (e *slowEvidence) diagnose(f *farmStatus, p *farmSpeed) slowDiagnosis {
 	case hasTimelyMember && len(s.members) > 0:
 		return e.diagnoseMembers(s.members)
 	case hasRisen && isLoaded:
-		return slowDiagnosis{account: ", as requests rose " + rise, diagnosis: diagnosis{
+		return slowDiagnosis{account: riseText + rise, diagnosis: diagnosis{
 			diagnosisOverload, "Requests have risen " + rise, "run backhand top to see whose they are, and add a server if they are wanted",
 		}}
 	case len(e.releases) > 0:
@@ -185,8 +191,9 @@ func (cs *clusterStatus) listOtherWork() (all []hostWork) {
 	return all
 }
 
-// describeMeanwhile returns a clause about the other work during much of the spell, or "".
-func (e *slowEvidence) describeMeanwhile() string {
+// describe continues a sentence about the spell with its likely cause, and with the other work
+// during much of it.
+func (e *slowEvidence) describe() string {
 	byHost := map[string]float64{}
 	for w, seconds := range e.work {
 		byHost[w.host] += seconds
@@ -202,7 +209,7 @@ func (e *slowEvidence) describeMeanwhile() string {
 			found = append(found, w)
 		}
 	}
-	return describeMeanwhile(found, true)
+	return e.leading.account + describeMeanwhile(found, true)
 }
 
 // describeWatchedWork returns a clause about the present work on the hosts that only report their

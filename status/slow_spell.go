@@ -22,7 +22,7 @@ const (
 	urgentSpellTime, urgentWait, urgentShare = 5 * time.Minute, 2 * time.Second, 0.1
 	// maxSpellTime is how long a spell keeps its times from becoming the usual ones.
 	maxSpellTime = 24 * time.Hour
-	// spellResumeWindow is how soon after a restart a spell counts as the same.
+	// spellResumeWindow is how soon after its last slow page a new process continues a spell.
 	spellResumeWindow = 5 * time.Minute
 	// spellUpdateInterval is how often the text of its event changes.
 	spellUpdateInterval = 30 * time.Second
@@ -51,7 +51,6 @@ type slowSpell struct {
 
 	event     *Event
 	updatedAt time.Time // of event.Why
-	isResumed bool      // an earlier process has begun the event
 }
 
 // IsSlow reports whether the farm is in a slow spell that should not become the norm.
@@ -75,7 +74,8 @@ func (h *History) recordSpeeds(cs *clusterStatus, pages map[node.PageSource]node
 		f := cs.findFarm(name)
 		p.fade(elapsed)
 		p.updateSpell(cs, f, elapsed)
-		if f.spell = p.spell; p.spell != nil && cs.now.Sub(p.spell.since) < maxSpellTime {
+		f.spell = p.spell
+		if p.spell != nil && cs.now.Sub(p.spell.since) < maxSpellTime {
 			slowFarms = append(slowFarms, name)
 		}
 		if len(p.speeds) == 0 {
@@ -119,7 +119,8 @@ func (p *farmSpeed) findSlow(f *farmStatus) (now slowSpell) {
 		if !s.isSlow {
 			continue
 		}
-		if m := f.findMember(source.Name); !source.IsMember {
+		m := f.findMember(source.Name)
+		if !source.IsMember {
 			now.sites = append(now.sites, source.Name)
 			now.pages.Add(s.pages)
 		} else if m != nil && m.canServe() && !m.member.Other.Avoided {
@@ -153,7 +154,7 @@ func (p *farmSpeed) updateSpell(cs *clusterStatus, f *farmStatus, elapsed time.D
 	maps.DeleteFunc(p.speeds, func(_ node.PageSource, s *pageSpeed) bool { return cs.now.Sub(s.comparedAt) > speedMemory })
 	now, events := p.findSlow(f), &cs.history.events
 	if now.pages.Slow == 0 {
-		if s := p.spell; s != nil {
+		if s := p.spell; s != nil && s.event != nil {
 			s.updateEvent(cs, f)
 			events.setEnd(s.event, s.until)
 		}
@@ -169,7 +170,8 @@ func (p *farmSpeed) updateSpell(cs *clusterStatus, f *farmStatus, elapsed time.D
 	if now.pages.Slow >= s.pages.Slow {
 		s.pages = now.pages
 	}
-	if cs.now.Sub(s.until) < minLeadTime || s.evidence.seconds == 0 { // members recover at different times
+	isGoingOn := cs.now.Sub(s.until) < minLeadTime // members recover at different times
+	if (isGoingOn || s.evidence.seconds == 0) && !s.evidence.isFinal {
 		s.evidence.add(cs, f, p, elapsed.Seconds())
 	}
 	wait := node.Level(FiniteOrZero(p.slowLevels / p.slow)).Duration()
@@ -178,12 +180,7 @@ func (p *farmSpeed) updateSpell(cs *clusterStatus, f *farmStatus, elapsed time.D
 
 	if s.event == nil {
 		e := Event{At: s.since, Farm: human.Printable(f.name), State: EventStateSlow, Why: s.describe(f)}
-		s.event, s.updatedAt = events.resume(e, s.since, spellResumeWindow), cs.now
-		if s.isResumed = s.event != nil; s.isResumed {
-			s.since = cs.now.Add(-max(cs.now.Sub(s.event.At), cs.now.Sub(s.since))) // keeps the monotonic clock
-		} else {
-			s.event = events.add(e)
-		}
+		s.event, s.updatedAt = events.begin(e, cs.now), cs.now
 	}
 	if cs.now.Sub(s.updatedAt) >= spellUpdateInterval {
 		s.updateEvent(cs, f)
@@ -192,8 +189,7 @@ func (p *farmSpeed) updateSpell(cs *clusterStatus, f *farmStatus, elapsed time.D
 
 func (s *slowSpell) updateEvent(cs *clusterStatus, f *farmStatus) {
 	s.updatedAt = cs.now
-	why := cleanEventText(s.describe(f))
-	if knewMore := s.isResumed && s.evidence.leading.code == diagnosisUnclear; !knewMore && why != s.event.Why {
+	if why := cleanEventText(s.describe(f)); why != s.event.Why {
 		s.event.Why = why
 		cs.history.events.publish(s.event)
 	}
@@ -217,7 +213,7 @@ const meanwhileText = "; meanwhile, "
 func (s *slowSpell) describe(f *farmStatus) string {
 	took, usual := s.pages.SlowTime()
 	text := "pages of " + s.label(f) + " took " + FormatLatency(took.Seconds()) + " instead of " + FormatLatency(usual.Seconds())
-	return text + s.evidence.leading.account + s.evidence.describeMeanwhile()
+	return text + s.evidence.describe()
 }
 
 // slowCause returns the cause for a farm in a slow spell.

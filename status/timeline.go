@@ -183,7 +183,8 @@ func (t *Timeline) addTotals(records []*history.Record, farm string) {
 			times = append(times, sum.Time().Seconds())
 		}
 	}
-	if slices.Sort(times); len(times) > 0 {
+	slices.Sort(times)
+	if len(times) > 0 {
 		t.Usual = times[(len(times)-1)/2]
 	}
 	t.Sites = []SiteTotal{}
@@ -261,7 +262,8 @@ func newPoint(records []*history.Record, farm string, length time.Duration) *Poi
 			}
 			sum.Add(pages)
 			// A spell fills only a part of an hour.
-			if took, _ := pages.SlowTime(); pages.Slow >= minSlowPages && float64(pages.Slow)*max(2, r.Seconds/300) > float64(pages.Compared) {
+			took, _ := pages.SlowTime()
+			if pages.Slow >= minSlowPages && float64(pages.Slow)*max(2, r.Seconds/300) > float64(pages.Compared) {
 				slowTime = max(slowTime, took.Seconds())
 			}
 		}

@@ -35,7 +35,8 @@ type Entry struct {
 const (
 	EntrySlow      = "slow"
 	EntryErrors    = "errors"
-	EntryHost      = "host" // it was lost, or failed
+	EntryOverload  = "overload" // without a slow spell
+	EntryHost      = "host"     // it was lost, or failed
 	EntryRelease   = "release"
 	EntryGap       = "gap"
 	EntryOtherWork = "other_work"
@@ -44,7 +45,12 @@ const (
 
 // Rank returns 0 for the most important entries, and a higher number for others.
 func (e Entry) Rank() int {
-	return max(slices.Index([]string{EntrySlow, EntryErrors, EntryHost, EntryRelease, EntryGap, EntryOtherWork, EntryRoutine}, e.Kind)-1, 0)
+	return max(slices.Index([]string{EntrySlow, EntryErrors, EntryOverload, EntryHost, EntryRelease, EntryGap, EntryOtherWork, EntryRoutine}, e.Kind)-1, 0)
+}
+
+// IsTrouble reports whether visitors have waited or failed.
+func (e Entry) IsTrouble() bool {
+	return e.Kind == EntrySlow || e.Kind == EntryErrors || e.Kind == EntryOverload
 }
 
 // Peak says whether a farm would have survived the loss of its largest member in its busiest ten
@@ -99,7 +105,7 @@ func (t *Timeline) addEntries(events []Event, farm string, gaps []Entry) {
 			t.addEntry(e)
 		}
 	}
-	slowTimes := slices.DeleteFunc(slices.Clone(t.Entries), func(e Entry) bool { return e.Kind != EntrySlow && e.Kind != EntryErrors })
+	slowTimes := slices.DeleteFunc(slices.Clone(t.Entries), func(e Entry) bool { return !e.IsTrouble() })
 	for i := range t.Entries {
 		e := &t.Entries[i]
 		overlaps := func(o Entry) bool {
@@ -128,6 +134,9 @@ func (t *Timeline) addEntry(e Event) {
 	next, recent := t.newEntry(e), t.Entries[max(len(t.Entries)-lookBack, 0):]
 	for i := len(recent) - 1; i >= 0; i-- {
 		switch old := &recent[i]; {
+		case old.isSameSpell(next):
+			old.mergeSpell(next)
+			return
 		case old.Kind != next.Kind:
 		case next.Kind == EntryRelease:
 			isSameVersion := old.Version == next.Version || old.Version == "" || next.Version == ""
@@ -141,6 +150,32 @@ func (t *Timeline) addEntry(e Event) {
 		}
 	}
 	t.Entries = append(t.Entries, next)
+}
+
+// isSameSpell reports whether two entries are parts of one spell: an overload comes in waves, of
+// which only some are slow.
+func (e *Entry) isSameSpell(next Entry) bool {
+	isPart := func(e Entry) bool {
+		return e.Kind == EntryOverload || (e.Kind == EntrySlow && strings.Contains(e.Text, riseText))
+	}
+	return isPart(*e) && isPart(next) && e.Farm == next.Farm && next.At.Sub(cmp.Or(e.Until, next.At)) <= errorGap
+}
+
+// mergeSpell makes e cover both periods, with the text of the first slow one.
+func (e *Entry) mergeSpell(next Entry) {
+	at, until := slices.MinFunc([]time.Time{e.At, next.At}, time.Time.Compare), laterEnd(e.Until, next.Until)
+	if e.Kind != EntrySlow && next.Kind == EntrySlow {
+		*e = next
+	}
+	e.At, e.Until = at, until
+}
+
+// laterEnd returns the later of two ends, of which zero has not come yet.
+func laterEnd(a, b time.Time) time.Time {
+	if a.IsZero() || (!b.IsZero() && a.After(b)) {
+		return a
+	}
+	return b
 }
 
 func (t *Timeline) newEntry(e Event) Entry {
@@ -159,6 +194,8 @@ func (t *Timeline) newEntry(e Event) Entry {
 		if meanwhile != "" {
 			entry.Note = "Meanwhile, " + meanwhile + "."
 		}
+	case e.State == eventStateOverload:
+		entry.Kind, entry.Level, text = EntryOverload, finding.LevelLook, capitalize(e.Why)
 	case outageClauses[e.State] != "":
 		entry.Kind, entry.Level = EntryErrors, finding.LevelErrors
 		text = fmt.Sprintf(outageClauses[e.State], cmp.Or(site, "a site")) + " " + Parenthesize(why)
@@ -212,9 +249,7 @@ func newReleaseEntry(entry Entry, e Event) Entry {
 // addToRelease adds a later step to the entry of a release, and words it.
 func (e *Entry) addToRelease(next Entry) {
 	e.Version, e.Note, e.Level = cmp.Or(e.Version, next.Version), cmp.Or(e.Note, next.Note), max(e.Level, next.Level)
-	if !e.Until.IsZero() && (next.Until.IsZero() || next.Until.After(e.Until)) {
-		e.Until = next.Until
-	}
+	e.Until = laterEnd(e.Until, next.Until)
 	for _, host := range next.Hosts {
 		if !slices.Contains(e.Hosts, host) {
 			e.Hosts = append(e.Hosts, host)
@@ -273,20 +308,28 @@ func (t *Timeline) describe(cluster string, now time.Time) string {
 	if pages == 0 {
 		return subject + ": no pages were counted in this period."
 	}
-	spells, lasted := 0, time.Duration(0)
-	for _, e := range t.Entries {
-		if e.Kind == EntrySlow {
-			spells, lasted = spells+1, lasted+cmp.Or(e.Until, now).Sub(e.At)
+	count := func(kind string) string {
+		spells, lasted := 0, time.Duration(0)
+		for _, e := range t.Entries {
+			if e.Kind == kind {
+				spells, lasted = spells+1, lasted+cmp.Or(e.Until, now).Sub(e.At)
+			}
+		}
+		switch spells {
+		case 0:
+			return ""
+		case 1:
+			return " once, for " + FormatSeconds(lasted.Seconds())
+		}
+		return " " + strconv.Itoa(spells) + " times, for " + FormatSeconds(lasted.Seconds()) + " in all"
+	}
+	var clauses []string
+	for _, c := range [][2]string{{EntrySlow, "slow"}, {EntryOverload, "overloaded"}} {
+		if text := count(c[0]); text != "" {
+			clauses = append(clauses, c[1]+text)
 		}
 	}
-	slow := "never slow"
-	switch spells {
-	case 0:
-	case 1:
-		slow = "slow once, for " + FormatSeconds(lasted.Seconds())
-	default:
-		slow = "slow " + strconv.Itoa(spells) + " times, for " + FormatSeconds(lasted.Seconds()) + " in all"
-	}
+	slow := cmp.Or(strings.Join(clauses, "; "), "never slow")
 	if failed == 0 {
 		return subject + ": " + slow + ". No page failed."
 	}

@@ -8,13 +8,7 @@ import (
 	"backhand/gossip/node"
 )
 
-// Stats.Disk is at the end of the extension extHostUse, where release 1.10 skips it:
-//
-//	mount point (string), share used (2 bytes), number of warnings (1), warnings
-//
-// Without a disk, the mount point is empty. Each warning has these fields:
-//
-//	mount point (string), flags (1), share used (2), free (8), seconds until it is full (4)
+// Stats.Disk is at the end of the extension extHostUse, where release 1.10 skips it.
 const (
 	diskWarningSize = 1 + 1 + 2 + 8 + 4 // without the text of the mount point
 	diskInodesBit   = 1 << 0

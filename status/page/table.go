@@ -288,7 +288,7 @@ func agentCell(r status.Row) string {
 		return "none (static server)"
 	case r.Untrusted:
 		return "none (mod_heartbeat, untrusted)"
-	case r.Direct:
+	case r.Direct && !r.WatchOnly:
 		return "direct (only sends beats)"
 	case r.Self:
 		return "this node"

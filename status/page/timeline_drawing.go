@@ -89,7 +89,7 @@ func (p page) draw(t *status.Timeline) *drawing {
 	lastLabel := math.Inf(1)
 	for _, e := range t.Entries {
 		switch x := a.shareOf(e.At); {
-		case (e.Kind == status.EntrySlow || e.Kind == status.EntryErrors) && len(d.Frames) < maxMarks:
+		case e.IsTrouble() && len(d.Frames) < maxMarks:
 			d.Frames = append(d.Frames, a.span(e.At, cmp.Or(e.Until, t.Until), e.Kind))
 		case e.Kind == status.EntryRelease && len(d.Flags) < maxMarks:
 			flag := mark{X: formatPlace(x)}

@@ -306,6 +306,8 @@ func nameCell(r status.Row) string {
 		return r.Name + " (static)"
 	case r.Untrusted:
 		return r.Name + " (untrusted)"
+	case r.WatchOnly:
+		return r.Name + " (watched)"
 	case r.Direct:
 		return r.Name + " (direct)"
 	}

@@ -12,9 +12,6 @@ func IsAlive(s *node.Snapshot, n *node.Node, now time.Time) bool {
 	return n.ID == s.Self || IsLive(n, now)
 }
 
-// IsWatchOnly reports whether n has joined only to be seen. n must not be a summary, which has no farms.
-func IsWatchOnly(n *node.Node) bool { return n.AnnounceOnly && len(n.Services) == 0 }
-
 // FindLiveNode returns the name of the live node that has addr, or "".
 func FindLiveNode(s *node.Snapshot, addr netip.Addr) string {
 	for _, n := range s.Nodes {

@@ -66,7 +66,7 @@ func fileFindings(s *node.Snapshot, now, since time.Time) (out []finding.Finding
 	type role struct{ farms, traits string }
 	byRole := map[role][]*node.Node{}
 	for _, n := range s.Nodes {
-		if cluster.IsAlive(s, n, now) && n.ConfigHash != 0 && !n.Untrusted && !cluster.IsWatchOnly(n) {
+		if cluster.IsAlive(s, n, now) && n.ConfigHash != 0 && !n.Untrusted && !n.IsWatchOnly() {
 			r := role{describeRole(n), listTraits(n)}
 			byRole[r] = append(byRole[r], n)
 		}

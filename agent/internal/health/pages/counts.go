@@ -128,7 +128,8 @@ func (c *Component) AnnounceCounts() (counts []node.PageCount) {
 	collect := func(both *counters) {
 		for _, n := range [...]*counter{&both.ordinary, &both.quick} {
 			wasQueued := n.unsent > 0
-			if n.collect(&c.series); n.unsent > 0 && !wasQueued {
+			n.collect(&c.series)
+			if n.unsent > 0 && !wasQueued {
 				c.queue = append(c.queue, n)
 			}
 		}
@@ -146,7 +147,8 @@ func (c *Component) AnnounceCounts() (counts []node.PageCount) {
 	room := wire.MaxPagesSize
 	for _, n := range c.queue {
 		n.total.IsNew = n.age < announcements
-		if room -= wire.PageCountSize(&n.total); room < 0 {
+		room -= wire.PageCountSize(&n.total)
+		if room < 0 {
 			break
 		}
 		counts = append(counts, n.total)
