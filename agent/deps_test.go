@@ -135,7 +135,7 @@ var allowedImports = map[string]string{
 		"agent/internal/interop/farmstore agent/internal/interop/mirror agent/internal/process/busyunit " +
 		"agent/internal/process/component agent/internal/process/connlimit agent/internal/process/dnscache " +
 		"agent/internal/process/hostnet agent/internal/process/listeners agent/internal/process/statedir " +
-		"agent/internal/process/upgrade agent/internal/report/accesslog agent/internal/report/diagnose " +
+		"agent/internal/process/upgrade agent/internal/report/accesslog agent/internal/report/archive agent/internal/report/diagnose " +
 		"agent/internal/report/diskspace agent/internal/report/eventlog agent/internal/report/notify agent/internal/report/recent " +
 		"agent/internal/report/redact agent/internal/report/tracing candidacy gossip gossip/doctor gossip/heartbeat " +
 		"gossip/node gossip/sampler gossip/wire proxy proxy/route status status/page",
@@ -145,7 +145,7 @@ var allowedImports = map[string]string{
 		"agent/internal/process/hostnet agent/internal/report/eventlog gossip/doctor gossip/node gossip/wire proxy " +
 		"proxy/route status",
 	"agent/demo": "agent agent/config agent/control agent/internal/process/hostnet candidacy gossip gossip/node gossip/sampler " +
-		"gossip/wire proxy",
+		"gossip/wire proxy status",
 	"agent/filecheck": "agent/config agent/control agent/internal/cluster/splits agent/internal/failover/sharedip " +
 		"agent/internal/process/component proxy proxy/route status",
 	"agent/healthcheck": "gossip/node proxy/h1",

@@ -114,7 +114,7 @@ func TestInABrowser(t *testing.T) {
 	tab{t, ctx}.run()
 	for name, test := range map[string]func(tab){
 		"legibility": checkLegibility, "keyboard": checkKeyboard, "without script": checkWithoutScript, "stale data warning": checkStaleDataWarning,
-		"history": checkHistory, "focus": checkFocus, "pause": checkPause, "reloads without script": checkReloadsWithoutScript,
+		"history": checkHistory, "timeline": checkTimeline, "focus": checkFocus, "pause": checkPause, "reloads without script": checkReloadsWithoutScript,
 		"long names": checkLongNames, "layout": checkLayout, "panels": checkPanels, "links to other agents": checkPeerLinks,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -143,6 +143,7 @@ func checkLegibility(b tab) {
 		"well": servePage(status.NewSimCluster(3).Advance(seconds), b.t, nil), "trouble": some, "details": some + "?member=api3&url=/cart", "table": some + "?as=table",
 		"flow": servePage(status.NewEventfulCluster(9, seconds), b.t, nil) + "?farm=web", "outage": servePage(status.NewTwoSiteCluster().StopDatabase().Advance(10), b.t, nil),
 		"many": servePage(status.NewEventfulCluster(494, seconds), b.t, nil), "hostile": servePage(hostile, b.t, nil),
+		"past": servePage(newSlowNight(), b.t, nil) + fmt.Sprint("?when=", status.Now.Unix()+240),
 		"panels": servePage(newClusterWithPanels(), b.t, nil) + "?refresh=0", "names": servePage(newClusterWithLongNames(), b.t, nil) + "?route=/",
 	} {
 		if *screenshotDir == "" && name == "trouble" {

@@ -59,6 +59,24 @@ func checkHistory(b tab) {
 	}
 }
 
+func checkTimeline(b tab) {
+	b.open(390, servePage(newSlowNight(), b.t, nil))
+	b.want(`document.documentElement.scrollWidth <= 390`)
+	var middle [2]float64 // of the spell
+	b.run(chromedp.Evaluate(`{
+		const frame = document.querySelector(".marks .slow");
+		frame.scrollIntoView({ block: "center" });
+		const box = frame.getBoundingClientRect();
+		[box.x + box.width / 2, box.y + box.height / 2];
+	}`, &middle))
+	b.run(chromedp.MouseClickXY(middle[0], middle[1]))
+	b.waitUntil(`$("#past")?.textContent.includes("A page took 5.0 s") && $(".watched .why") && location.search.includes("when=")`)
+	b.press(`#past a:last-child`, kb.Enter)
+	b.waitUntil(`!$("#past") && !$(".watched .why")`)
+	b.press(`#timeline a[href="?period=30d"]`, kb.Enter)
+	b.waitUntil(`$('#timeline a[aria-current]').textContent === "30 days" && $(".marks .slow")`)
+}
+
 func checkFocus(b tab) {
 	s := status.NewEventfulCluster(14, 30)
 	s.AddNode("lb2")
@@ -75,8 +93,8 @@ func checkFocus(b tab) {
 	b.press(`a.host[href="?member=lb"]`, kb.Tab)
 	b.waitUntil(`document.activeElement.search === "?member=lb2"`)
 	b.press(`a.host[href="?member=www2"]`, kb.Enter)
-	b.press(`#one #events a[href*="all=events"]`, kb.Enter)
-	b.waitUntil(`document.querySelectorAll("#one #events li").length === 12 && document.activeElement.id === "events"`)
+	b.press(`#timeline a[href*="all=events"]:not([href*="when"])`, kb.Enter)
+	b.waitUntil(`$("#timeline ol").textContent.match(/Reload/g).length === 12 && document.activeElement.id === "timeline"`)
 	b.waitUntil(`($('a.host[href$="=www3"]').focus(), true)`)
 	fails.Store(true)
 	b.waitUntil(`$('a.host.lost[href$="=www12"]')`)
@@ -138,7 +156,7 @@ func checkLayout(b tab) {
 	url := servePage(status.NewEventfulCluster(9, 30), b.t, nil)
 	b.open(1280, url+"?refresh=0&member=api3&farm=api")
 	b.want(`$("#problems").getBoundingClientRect().top - $("#flow").getBoundingClientRect().bottom < 30`)
-	b.want(`$$("#one dl div").length <= 8 && $$("#one .axis").length === 3 && $("#one #events li b").textContent === "api3"`)
+	b.want(`$$("#one dl div").length <= 8 && $$("#one .axis").length === 1 && $$(".lanes a b").map((e) => e.textContent).join() === "api3"`)
 	b.open(390, url+"?refresh=0&find=www8")
 	b.want(`$(".hosts .host b").textContent === "www8" && $$("nav a, button").filter((e) => e.checkVisibility()).every((e) => e.offsetHeight >= 44)`)
 }

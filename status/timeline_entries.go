@@ -185,7 +185,7 @@ func (t *Timeline) newEntry(e Event) Entry {
 		entry.Hosts = []string{e.Member}
 	}
 	why := strings.TrimPrefix(e.Why, site+": ")
-	text := strings.Trim(subject+": "+why, ": ")
+	text := strings.TrimPrefix(subject+": "+cmp.Or(why, State(e.State).Label()), ": ")
 	switch state := State(e.State); {
 	case e.State == EventStateSlow:
 		var meanwhile string

@@ -8,7 +8,7 @@ const MaxMountPoint = 64
 // Disk describes the fullest of a host's local file systems. The zero value means that none is known.
 type Disk struct {
 	Path string  `json:"Path"` // its mount point; untrusted
-	Used float64 `json:"Used"` // the share that ordinary users cannot use, from 0 to 1
+	Used float64 `json:"Used"` // as df shows it, from 0 to 1
 
 	// Warnings has the file systems that are running out of room, which need not include the fullest.
 	// Unused entries are zero, and come last.

@@ -41,11 +41,15 @@ type Space struct {
 	Reserved uint64 // free, but only for root
 }
 
-// Used returns the share of the bytes or of the inodes that ordinary users cannot use, whichever
-// is larger.
-func (d Disk) Used() float64 { return max(d.Bytes.used(), d.Inodes.used()) }
+// Used returns the share of the bytes or of the inodes in use, whichever is larger. Like df, it
+// leaves out root's reserve.
+func (d Disk) Used() float64 { return max(d.Bytes.Used(), d.Inodes.Used()) }
 
-func (s Space) used() float64 { return float64(s.Size-s.Free) / float64(max(s.Size, 1)) }
+// Used returns the share that is in use of what ordinary users may have.
+func (s Space) Used() float64 {
+	size := s.Size - s.Reserved
+	return float64(size-s.Free) / float64(max(size, 1))
+}
 
 // Disks implements [DiskSampler]. A file system that hangs keeps its last values, and occupies one
 // goroutine until it responds. After an error, the result covers the mounts that were listed before.

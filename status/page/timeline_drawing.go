@@ -11,6 +11,7 @@ import (
 	"backhand/gossip/text/tabular"
 	"backhand/status"
 	"backhand/status/history"
+	"backhand/status/internal/cell"
 )
 
 // A lane is one unit wide for each point, and laneHeight units high. Everything else is placed in
@@ -105,7 +106,11 @@ func (p page) draw(t *status.Timeline) *drawing {
 	}
 	for i, point := range t.Points {
 		if point != nil {
-			d.Moments = append(d.Moments, mark{X: strconv.Itoa(i), Href: p.momentLink(point.Moment)})
+			text := cell.PeriodText(point.Moment, point.Moment, p.Now)
+			if took := max(point.Time, point.SlowTime); took > 0 {
+				text += ", " + status.FormatLatency(took)
+			}
+			d.Moments = append(d.Moments, mark{X: strconv.Itoa(i), Text: text, Href: p.momentLink(point.Moment)})
 		}
 	}
 	d.Ticks = drawTicks(a, p.Now.Location())

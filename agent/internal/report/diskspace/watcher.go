@@ -104,8 +104,7 @@ func (r *resource) judge(path string, s sampler.Space, now time.Time) node.DiskW
 		return node.DiskWarning{}
 	}
 	r.add(s.Free, now)
-	size := s.Size - s.Reserved
-	margin := min(size/20, maxMargin)
+	margin := min((s.Size-s.Reserved)/20, maxMargin)
 	fullIn, isSoon := r.forecast(s.Free, now)
 	if low := r.lowYesterday(now); low > margin && low < s.Free+s.Free/2 {
 		isSoon = false
@@ -117,7 +116,7 @@ func (r *resource) judge(path string, s sampler.Space, now time.Time) node.DiskW
 		margin += margin / 2
 	}
 	r.updateWarning(isSoon || s.Free < margin, s.Free, now)
-	return node.DiskWarning{Path: path, Used: float64(size-s.Free) / float64(max(size, 1)), Free: s.Free, FullIn: fullIn}
+	return node.DiskWarning{Path: path, Used: s.Used(), Free: s.Free, FullIn: fullIn}
 }
 
 func isBootPartition(path string) bool {
