@@ -57,6 +57,34 @@ func TestAvoidedHostRelievesAFullOneInAWeightedFarm(t *testing.T) {
 	}
 }
 
+func TestHostWithOtherWorkOwesNothingForRelievingAFullOne(t *testing.T) {
+	f, loaded := newLoadedFarm("a slots=4\nb slots=4 weight=2", noCPUFree)
+	req, chain := candidacytest.Request(f), candidacytest.Chain(candidacy.Builtin(), "auto")
+	countTurns := func() (turns int) {
+		for range 30 {
+			if chain.Select(req, candidacy.AppendCandidates(nil, req, nil))[0] == loaded {
+				turns++
+			}
+		}
+		return turns
+	}
+	const queue = 5
+	preferred := candidacytest.Member(f, "b")
+	for range queue {
+		preferred.Live.Start()
+	}
+	if n := countTurns(); n != 30 {
+		t.Fatalf("a gets %d of 30 requests while b has a queue, want all", n)
+	}
+	for range queue {
+		preferred.Live.End()
+	}
+	loaded.Other = node.OtherShare{}
+	if n := countTurns(); n < 7 {
+		t.Errorf("a gets %d of 30 requests after its other work, want about 10", n)
+	}
+}
+
 func TestHalfFreeHostFillsHalfAsQuickly(t *testing.T) {
 	f, loaded := newLoadedFarm("a slots=16\nb slots=16", halfFree)
 	order := fill(f, 12)

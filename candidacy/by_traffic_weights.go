@@ -70,10 +70,12 @@ func (s *scoring) drawByWeight(in []*node.Member) int {
 
 // swapTurn returns drawn, or a member of another weight if drawn is full or owes it a turn. That
 // member must be below level, the farm's load per weighted capacity, which protects a canary. One
-// with other work must also be the cheaper.
+// with other work must also be the cheaper. It owes nothing for relieving a full member, because it
+// has lost turns already, and the debt would fall due just when it gets its chance.
 func (s *scoring) swapTurn(in []*node.Member, drawn int, level float64, owed *owedTurns) int {
 	best, mostOwed := drawn, owed.of(in[drawn]).Load()
-	if !s.hasFreeWorker(in[drawn], s.work(in[drawn]), level) {
+	isFull := !s.hasFreeWorker(in[drawn], s.work(in[drawn]), level)
+	if isFull {
 		mostOwed = math.MinInt32
 	}
 	for i, m := range in {
@@ -88,7 +90,9 @@ func (s *scoring) swapTurn(in []*node.Member, drawn int, level float64, owed *ow
 	}
 	if best != drawn {
 		best, _ = s.cheapest(in, in[best].Weight())
-		owed.passTurn(in[drawn], in[best])
+		if !isFull || in[best].Other.Share == 0 {
+			owed.passTurn(in[drawn], in[best])
+		}
 	}
 	return best
 }
