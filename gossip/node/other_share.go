@@ -17,6 +17,10 @@ const (
 	// avoidedSkips is the number of requests after which an avoided member gets one. Otherwise an old
 	// response time could deny it a chance for good.
 	avoidedSkips = 100
+	// minClassTimes is the number of recent response times from which a class speaks for itself.
+	minClassTimes = 3
+	// unprovenTime is how long a member that has just returned may be cold without responses to show it.
+	unprovenTime = 5 * time.Second
 )
 
 // OtherShare is what other work takes from a member in balancing. The zero value means nothing.
@@ -74,6 +78,10 @@ func grantChances(c Class, members []*Member, measured []classMember, now time.T
 		if m.Other.Share == 0 {
 			continue
 		}
+		if c == allPages {
+			m.grantUnknownClasses(members, now)
+			continue
+		}
 		own := &noHistory
 		if i := slices.IndexFunc(measured, func(o classMember) bool { return o.Member == m }); i >= 0 {
 			own = measured[i].classHistory
@@ -91,6 +99,48 @@ func grantChances(c Class, members []*Member, measured []classMember, now time.T
 			m.chances |= 1 << c
 		}
 	}
+}
+
+// grantUnknownClasses gives the member its chance in the classes of which it has served too little for
+// a comparison, if at least half of the less affected members have just returned or have slower pages.
+// That is most classes on a quiet site, and a session that begins in one of them stays.
+func (m *Member) grantUnknownClasses(members []*Member, now time.Time) {
+	ownTime, _ := m.meanPageTime()
+	preferred, doubtful := 0, 0
+	for _, o := range members {
+		if o.Other.Turns() <= m.Other.Turns() {
+			continue
+		}
+		preferred++
+		// All members are new to an agent that has just started, and one class says nothing about others.
+		since := o.Live.Since()
+		isUnproven := now.Sub(since) < unprovenTime && since.Sub(m.Live.Since()) > unprovenTime
+		if logTime, classes := o.meanPageTime(); isUnproven || (classes > 1 && logTime-ownTime > math.Log(slowTolerance)) {
+			doubtful++
+		}
+	}
+	if doubtful == 0 || 2*doubtful < preferred {
+		return
+	}
+	histories := m.Live.classes.Load()
+	for c := range allPages {
+		if histories == nil || histories[c].count < minClassTimes {
+			m.chances |= 1 << c
+		}
+	}
+}
+
+// meanPageTime returns the mean logarithm of the member's recent response times for pages, or NaN if
+// there are none, and the number of classes that they come from.
+func (m *Member) meanPageTime() (logTime float64, classes int) {
+	var sum, count float64
+	histories := m.Live.classes.Load()
+	for c := 0; histories != nil && c < pageClasses; c++ {
+		if h := &histories[c]; h.count > 0 {
+			sum, count, classes = sum+h.sum, count+h.count, classes+1
+		}
+	}
+	return sum / count, classes
 }
 
 var noHistory classHistory // never written

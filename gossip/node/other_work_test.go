@@ -297,3 +297,56 @@ func TestResponsesOutrankBeats(t *testing.T) {
 		}
 	}
 }
+
+func TestAllPagesDecideForAnUnknownClass(t *testing.T) {
+	const usual, slow = 50 * time.Millisecond, 500 * time.Millisecond
+	const known, rare, unused Class = 1, 2, 3
+	for name, c := range map[string]struct {
+		classes []Class // that the preferred member serves
+		took    time.Duration
+		want    bool
+	}{
+		"usual pages":       {[]Class{4, 5, 6}, usual, false},
+		"slow pages":        {[]Class{4, 5, 6}, slow, true},
+		"one slow class":    {[]Class{4}, slow, false},
+		"slow static files": {[]Class{pageClasses, pageClasses + 1}, slow, false},
+	} {
+		l := newHostLab()
+		send := func(member int, took time.Duration, classes ...Class) {
+			live := l.member(member).Live
+			for _, class := range classes {
+				live.StartClass(class)
+				live.Record(l.now, Sample{Class: class, Result: Completed, Took: took})
+				live.End()
+			}
+		}
+		send(0, usual, known, known, known, known, known, rare)
+		l.a.Stats.Use.CPU = 1
+		l.beat(3)
+		send(1, c.took, c.classes...)
+		a := l.beat(1).member(0)
+		for class, want := range map[Class]bool{known: false, rare: c.want, unused: c.want} {
+			if got := !a.OtherShareFor(class).Avoided; got != want {
+				t.Errorf("%s: the member has its chance in class %d: %t, want %t", name, class, got, want)
+			}
+		}
+	}
+}
+
+func TestMemberThatHasJustReturnedIsNotPreferred(t *testing.T) {
+	l := newHostLab()
+	l.a.Stats.Use.CPU = 1
+	for beat := range 10 {
+		if a := l.beat(1).member(0); a.OtherShareFor(0) != a.Other {
+			t.Fatalf("beat %d: a has its chance although both members are equally new", beat)
+		}
+	}
+	l.b.Services[0].Ready = false
+	l.beat(2).b.Services[0].Ready = true
+	if a := l.beat(1).member(0); !a.Other.Avoided || a.OtherShareFor(0).Avoided {
+		t.Errorf("got %+v and %+v for a request, want a chance while b may be cold", a.Other, a.OtherShareFor(0))
+	}
+	if !l.beat(5).member(0).OtherShareFor(0).Avoided {
+		t.Error("a still has its chance 5 s after b has returned")
+	}
+}
