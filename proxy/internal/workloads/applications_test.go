@@ -34,7 +34,7 @@ func TestWorkloadGeneratedApplications(t *testing.T) {
 		}
 	})
 	first, last := selectSites(t, 12)
-	compareSites(t, first, last, 3, generateApplication, func(t *testing.T, w workload, c policyComparison) {
+	compareSites(t, first, last, 3, generateApplication, siteChecks{each: func(t *testing.T, w workload, c policyComparison) {
 		w.leastConn, w.tuned = true, true
 		tuned := w.simulate(t, *workloadSeed)
 		mu.Lock()
@@ -45,7 +45,7 @@ func TestWorkloadGeneratedApplications(t *testing.T) {
 			}
 			groups[name].add(c.got, c.averageBaselines(), tuned)
 		}
-	})
+	}})
 }
 
 // tunedComparison sums the results of the default chain, and of plain and tuned least connections.

@@ -50,10 +50,13 @@ func (w workload) compareWithLeastConn(t *testing.T, got workloadResult, first u
 	return c
 }
 
+// confirmingSeeds is the number of seeds with which confirmLoss repeats a comparison.
+const confirmingSeeds = 3
+
 // confirmLoss repeats the comparison with three other seeds, and reports whether the default chain
 // is still worse than least connections.
 func (w workload) confirmLoss(t *testing.T) (c policyComparison, confirmed bool) {
-	first, n := *workloadSeed+1, 3
+	first, n := *workloadSeed+1, confirmingSeeds
 	c = w.compareWithLeastConn(t, w.simulateSeeds(t, first, n), first, n)
 	worse, _ := c.judgeResults()
 	return c, worse

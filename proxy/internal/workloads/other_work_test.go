@@ -4,12 +4,11 @@ package workloads
 
 import (
 	"cmp"
-	"fmt"
 	"math/rand/v2"
-	"sync"
 	"testing"
 
 	"backhand/gossip/node"
+	"backhand/proxy/internal/proxytest"
 )
 
 // otherWork is what a host does besides serving. Beats show all of it, but only some delays pages.
@@ -82,49 +81,61 @@ func (g *siteGenerator) drawOtherWork() {
 	}
 }
 
-// TestWorkloadGeneratedOtherWork checks that no site is far worse than with least connections because
-// the agents know of other work. Many sites have two hosts, a light load or weights, where avoiding
-// a host matters most.
+// TestWorkloadGeneratedOtherWork is like TestWorkloadGeneratedSites, and also checks that no site is
+// far worse than with least connections because the agents know of other work. Many sites have two
+// hosts, a light load or weights, where avoiding a host matters most.
 //
 //ci:slow
 func TestWorkloadGeneratedOtherWork(t *testing.T) {
 	first, last := selectSites(t, 100)
-	var (
-		mu            sync.Mutex
-		worse, better int
-	)
-	for n := first; n <= last; n++ {
-		t.Run(fmt.Sprint(n), func(t *testing.T) {
-			t.Parallel()
-			w, description := generateOtherWork(n)
-			isWorse, isBetter := w.compareWithLeastConn(t, w.simulate(t, *workloadSeed), *workloadSeed, 1).judgeResults()
-			if isWorse {
-				var c policyComparison
-				c, isWorse = w.confirmLoss(t)
-				if isWorse && c.isFarWorse() {
-					w.checkHarmOfOtherWork(t, description)
-				}
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			if isWorse {
-				worse++
-			} else if isBetter {
-				better++
-			}
-		})
-	}
-	t.Cleanup(func() { t.Logf("%d sites: %d worse, %d better", last-first+1, worse, better) })
+	compareSites(t, first, last, 3, generateOtherWork, siteChecks{gross: checkHarmOfOtherWork})
 }
 
-// checkHarmOfOtherWork uses many seeds, because one session decides the mean of a quiet site.
-func (w workload) checkHarmOfOtherWork(t *testing.T, description string) {
-	first, n := *workloadSeed+1, 20
-	c := w.compareWithLeastConn(t, w.simulateSeeds(t, first, n), first, n)
-	w.hidesUse = true
-	blind := w.simulateSeeds(t, first, n)
-	if c.isFarWorse() && (c.got.mean > 1.2*blind.mean || c.got.failed > 1.2*blind.failed+2) {
-		t.Errorf("%v\nunaware of other work: mean %.0f ms, failed %.1f%%\n%s", c, blind.mean, blind.failed, description)
+// checkHarmOfOtherWork fails if the agents do clearly better at a gross loss when they know of no
+// other work. The seeds that confirmed the loss suffice for that. One session can decide the mean of
+// a quiet site and hide the harm, so it also tries many seeds.
+func checkHarmOfOtherWork(t *testing.T, w workload, confirmed policyComparison) {
+	const manySeeds = 20
+	first, unaware := *workloadSeed+1, w
+	unaware.hidesUse = true
+	check := func(c policyComparison, seeds int) {
+		blind, report := unaware.simulateSeeds(t, first, seeds), t.Logf
+		if c.isFarWorse() && (c.got.mean > 1.2*blind.mean || c.got.failed > 1.2*blind.failed+2) {
+			report = t.Errorf
+		}
+		report("%d seeds: %v; unaware of other work: mean %.0f ms, failed %.1f%%", seeds, c, blind.mean, blind.failed)
+	}
+	check(confirmed, confirmingSeeds)
+	check(w.compareWithLeastConn(t, w.simulateSeeds(t, first, manySeeds), first, manySeeds), manySeeds)
+}
+
+// A job that delays no page fills one host, while a burst of sessions begins on the other, which has
+// cold caches. The pages are spread over many classes, so few have been served by both hosts.
+//
+//ci:slow
+func TestWorkloadColdStartBesideAYieldingJob(t *testing.T) {
+	if !proxytest.IsLongSuite() {
+		t.Skip("slow test: set BACKHAND_TEST=all, without -race")
+	}
+	t.Parallel()
+	visits := flow{kind: "page", paths: "/*/*", rate: 0.8, work: 0.035, more: 4, think: 1}
+	burst := visits.during(8, 11)
+	burst.rate *= 2
+	for _, weight := range []float64{1, 2} {
+		w := workload{
+			servers: equalServers(2, serverSpec{cpus: 4, workers: 1}), flows: []flow{visits, burst, staticFiles(25)},
+			fronts: 2, sticky: true, from: 5, to: 25,
+			events: scheduleEvents(serverEvent{6.05, 0, (*modelServer).stopServer}, serverEvent{7.55, 0, startCold},
+				serverEvent{7.05, 1, setOtherWork(otherWork{yieldingJobs: 4})}),
+		}
+		w.servers[0].weight = weight
+		got := w.simulateSeeds(t, 1, 40)
+		w.hidesUse = true
+		blind := w.simulateSeeds(t, 1, 40)
+		t.Logf("weight %g: mean %.0f ms, and %.0f ms unaware of other work", weight, got.mean, blind.mean)
+		if got.mean > 1.2*blind.mean {
+			t.Errorf("weight %g: knowing of the job makes pages %.2f times as slow", weight, got.mean/blind.mean)
+		}
 	}
 }
 

@@ -40,7 +40,7 @@ func selectSites(t *testing.T, longCount uint64) (first, last uint64) {
 //ci:slow
 func TestWorkloadGeneratedSites(t *testing.T) {
 	first, last := selectSites(t, 36)
-	compareSites(t, first, last, 2, generateSite, nil)
+	compareSites(t, first, last, 2, generateSite, siteChecks{})
 }
 
 // TestWorkloadGeneratedIdenticalHosts is like TestWorkloadGeneratedSites for hosts that are each
@@ -49,15 +49,18 @@ func TestWorkloadGeneratedSites(t *testing.T) {
 //ci:slow
 func TestWorkloadGeneratedIdenticalHosts(t *testing.T) {
 	first, last := selectSites(t, 12)
-	compareSites(t, first, last, 2, generateIdenticalHosts, nil)
+	compareSites(t, first, last, 2, generateIdenticalHosts, siteChecks{})
 }
 
-// compareSites runs generated sites in parallel subtests, and limits the losses to least
-// connections to maxPercent of them. If observe is not nil, it receives each site's results with
-// the first seed.
-func compareSites(t *testing.T, first, last uint64, maxPercent int, generate func(uint64) (workload, string),
-	observe func(*testing.T, workload, policyComparison),
-) {
+// siteChecks are the optional additions of one generator to compareSites.
+type siteChecks struct {
+	each  func(*testing.T, workload, policyComparison) // receives each site's results with the first seed
+	gross func(*testing.T, workload, policyComparison) // receives the results that confirm a gross loss
+}
+
+// compareSites runs generated sites in parallel subtests. It limits the losses to least connections
+// to maxPercent of them, and the gross losses to one in 200.
+func compareSites(t *testing.T, first, last uint64, maxPercent int, generate func(uint64) (workload, string), checks siteChecks) {
 	var (
 		mu                                     sync.Mutex
 		total, worse, better, confirmed, gross int
@@ -68,13 +71,17 @@ func compareSites(t *testing.T, first, last uint64, maxPercent int, generate fun
 			t.Parallel()
 			w, description := generate(n)
 			c := w.compareWithLeastConn(t, w.simulate(t, *workloadSeed), *workloadSeed, 1)
-			if observe != nil {
-				observe(t, w, c)
+			if checks.each != nil {
+				checks.each(t, w, c)
 			}
 			isWorse, isBetter := c.judgeResults()
 			again, isConfirmed := c, false
 			if isWorse {
 				again, isConfirmed = w.confirmLoss(t)
+			}
+			isGross := isConfirmed && again.isFarWorse()
+			if isGross && checks.gross != nil {
+				checks.gross(t, w, again)
 			}
 			mu.Lock()
 			defer mu.Unlock()
@@ -90,7 +97,7 @@ func compareSites(t *testing.T, first, last uint64, maxPercent int, generate fun
 			if isConfirmed {
 				loss, confirmed = "confirmed", confirmed+1
 			}
-			if isConfirmed && again.isFarWorse() {
+			if isGross {
 				loss, gross = "gross", gross+1
 			}
 			t.Logf("site %d: %s loss\nfirst seed: %v\nthree more: %v\n%s", n, loss, c, again, description)
