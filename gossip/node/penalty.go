@@ -240,7 +240,9 @@ func (f *Farm) compareTimes(c Class, members []classMember, keep float64) {
 		m.quick.setBaseline(quickShare)
 		if m.quick.IsOutlier() && !isNearer {
 			fraction := max(0.5, 2/float64(len(members))) // of two members, the other may be at fault
-			*m.rating(c) = rating{Penalty: Penalty{Quick: true}, speedSkips: f.skipsForShare(m.Member, fraction)}
+			// Without a skip, a member with most of the capacity would have no penalty at all.
+			skips := max(f.skipsForShare(m.Member, fraction), 1)
+			*m.rating(c) = rating{Penalty: Penalty{Quick: true}, speedSkips: skips}
 		}
 	}
 }

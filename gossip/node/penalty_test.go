@@ -283,6 +283,21 @@ func TestImplausiblyQuickMemberGetsHalfItsShare(t *testing.T) {
 	}
 }
 
+func TestImplausiblyQuickMemberOfTwoTakesTurns(t *testing.T) {
+	for _, capacity := range []float64{8, 20, 80} {
+		f := newTestFarm(2)
+		f.parts.Physicals[0].Capacity, f.parts.Physicals[1].Capacity = capacity, 8
+		f.advance(0)
+		f.runRounds(6, "/", Completed, time.Millisecond)
+		for skipped, want := range []bool{true, false} {
+			if got := f.penalty("/").Quick; got != want {
+				t.Errorf("capacity %v beside 8, after %d other requests: avoided: %v, want %v", capacity, skipped, got, want)
+			}
+			f.sendToSecond(1, "/")
+		}
+	}
+}
+
 func TestDistantPeersDoNotMakeTheLocalOriginImplausiblyQuick(t *testing.T) {
 	for peerRate, want := range map[float64]bool{1000: false, 10: true} {
 		f := newTestFarm(1)
