@@ -81,14 +81,17 @@ func (g *siteGenerator) drawOtherWork() {
 	}
 }
 
-// TestWorkloadGeneratedOtherWork is like TestWorkloadGeneratedSites, and also checks that no site is
-// far worse than with least connections because the agents know of other work. Many sites have two
-// hosts, a light load or weights, where avoiding a host matters most.
+// TestWorkloadGeneratedOtherWork checks that no generated site is far worse than with least
+// connections because the agents know of other work. Many sites have two hosts, a light load or
+// weights, where avoiding a host matters most.
+//
+// Losses from other causes are only logged. In so small a farm, one fault often overloads the rest,
+// and least connections then gains by shedding load into the broken member.
 //
 //ci:slow
 func TestWorkloadGeneratedOtherWork(t *testing.T) {
 	first, last := selectSites(t, 100)
-	compareSites(t, first, last, 3, generateOtherWork, siteChecks{gross: checkHarmOfOtherWork})
+	compareSites(t, first, last, noLossLimits, generateOtherWork, siteChecks{gross: checkHarmOfOtherWork})
 }
 
 // checkHarmOfOtherWork fails if the agents do clearly better at a gross loss when they know of no

@@ -58,6 +58,9 @@ type siteChecks struct {
 	gross func(*testing.T, workload, policyComparison) // receives the results that confirm a gross loss
 }
 
+// noLossLimits is the maxPercent with which compareSites only logs the numbers of losses.
+const noLossLimits = -1
+
 // compareSites runs generated sites in parallel subtests. It limits the losses to least connections
 // to maxPercent of them, and the gross losses to one in 200.
 func compareSites(t *testing.T, first, last uint64, maxPercent int, generate func(uint64) (workload, string), checks siteChecks) {
@@ -109,14 +112,17 @@ func compareSites(t *testing.T, first, last uint64, maxPercent int, generate fun
 		}
 		t.Logf("%d sites: %d worse, %d level, %d better; %d confirmed, %d gross; failed %.2f%% (least connections %.2f%%)",
 			total, worse, total-worse-better, better, confirmed, gross, failed/float64(total), baseFailed/float64(total))
+		if total >= 36 && failed > baseFailed {
+			t.Error("more requests failed than with least connections")
+		}
+		if maxPercent == noLossLimits {
+			return
+		}
 		if limit := (total*maxPercent + 99) / 100; confirmed > limit {
 			t.Errorf("%d confirmed losses, want at most %d", confirmed, limit)
 		}
 		if limit := (total + 199) / 200; gross > limit {
 			t.Errorf("%d gross losses, want at most %d", gross, limit)
-		}
-		if total >= 36 && failed > baseFailed {
-			t.Error("more requests failed than with least connections")
 		}
 	})
 }
