@@ -37,7 +37,8 @@ func (h *History) recordStep(cs *clusterStatus, pages map[node.PageSource]node.P
 	for _, f := range cs.farms {
 		h.step.AddFarm(cs.storedName(f.name), history.Farm{Requests: seconds * f.traffic.Requests, Demand: cs.measureDemand(f, seconds)})
 	}
-	for _, members := range cs.groupByHost() {
+	hosts := cs.groupByHost()
+	for _, members := range hosts[:min(len(hosts), history.MaxHosts)] {
 		if !members[0].isDoctor() {
 			h.step.AddHost(cs.storedName(members[0].member.Name), cs.measureHost(members, seconds))
 		}

@@ -165,7 +165,10 @@ func (p *farmSpeed) updateSpell(cs *clusterStatus, f *farmStatus, elapsed time.D
 		p.spell = &slowSpell{since: now.since, evidence: cs.newSlowEvidence(f, p, now.since)}
 	}
 	s := p.spell
-	s.until, s.members = now.until, now.members
+	if now.until.After(s.until) { // a site with few pages may be the last to recover
+		s.until = now.until
+	}
+	s.members = now.members
 	s.sites = slices.Compact(slices.Sorted(slices.Values(append(s.sites, now.sites...))))
 	if now.pages.Slow >= s.pages.Slow {
 		s.pages = now.pages
