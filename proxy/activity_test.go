@@ -68,6 +68,7 @@ func TestSlowClientsDoNotCountAsOriginLoad(t *testing.T) {
 			}
 			readSlowly(t, res.Body, size)
 			check(t, "over a hop", own.Meter)
+			wantServerTime(t, l.outcome(), 100*time.Millisecond)
 		})
 		inHTTP2(t, respondAfterDelay(size, length), func(t *testing.T, l *lab, tr *http.Transport) {
 			tr.HTTP2 = &http.HTTP2Config{MaxReceiveBufferPerStream: 64 << 10}
@@ -77,7 +78,15 @@ func TestSlowClientsDoNotCountAsOriginLoad(t *testing.T) {
 			}
 			readSlowly(t, res.Body, size)
 			check(t, "in HTTP/2", l.handler["front"].site.Load().Origins[0].Meter)
+			wantServerTime(t, l.outcome(), 100*time.Millisecond)
 		})
+	}
+}
+
+func wantServerTime(t *testing.T, o *Outcome, want time.Duration) {
+	t.Helper()
+	if (o.ServerTime - want).Abs() > want/5 {
+		t.Errorf("the server's time is %v of %v, want about %v", o.ServerTime, o.Took, want)
 	}
 }
 
@@ -97,6 +106,7 @@ func TestSlowOriginsCountAsLoad(t *testing.T) {
 		if mu := own.Meter.Load(time.Now()).Mu; mu < 1.9 || mu > 2.3 {
 			t.Errorf("got a service rate of %v requests per second per slot, want about 2", mu)
 		}
+		wantServerTime(t, l.outcome(), 500*time.Millisecond)
 	})
 }
 

@@ -47,9 +47,9 @@ type Outcome struct {
 	Self   bool // the request went to the local origin
 	Hop    bool // the request came over a trusted hop
 	Stream bool // it was for a WebSocket or an event stream, so Wait may be long
-	// IsTimed means that Wait depends only on the servers: the request was no stream, supposed long
-	// poll or large upload.
-	IsTimed bool
+	// ServerTime is like Took, without the time in which the client did not keep up. It is 0
+	// without a response, and for a stream, a supposed long poll or a large upload.
+	ServerTime time.Duration
 	// IsFile means that the response is no page, by its path, its purpose or its Content-Type.
 	IsFile bool
 	// IsPageLoad means that a browser asked for a page, and HasCredentials that the request had a

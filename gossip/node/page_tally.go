@@ -29,7 +29,7 @@ func (l Level) Duration() time.Duration {
 	return time.Duration(math.Float32frombits(bits)) * time.Microsecond
 }
 
-// PageTally counts pages and their times to the response headers. Tallies can be summed.
+// PageTally counts pages and the times that the servers took for them. Tallies can be summed.
 type PageTally struct {
 	Pages    uint64 `json:"Pages"`    // that have succeeded or failed
 	Failed   uint64 `json:"Failed"`   // of Pages

@@ -26,7 +26,7 @@ type timing struct {
 // timePage compares a successful page with its usual time, or else with that of its siblings. It
 // learns nothing while the farm is slow.
 func (c *Component) timePage(f *farm, page, client key, o *proxy.Outcome) timing {
-	if !o.IsTimed || o.Copy != "" {
+	if o.ServerTime == 0 || o.Copy != "" {
 		return timing{}
 	}
 	u, isKnown := c.usual.get(page)
@@ -34,7 +34,7 @@ func (c *Component) timePage(f *farm, page, client key, o *proxy.Outcome) timing
 	if isRepeated && u.level <= maxQuickLevel {
 		return timing{}
 	}
-	t, now := timing{speed: uncompared, level: node.LevelOf(o.Wait), usual: u.level}, uint32(o.Start.Unix())
+	t, now := timing{speed: uncompared, level: node.LevelOf(o.ServerTime), usual: u.level}, uint32(o.Start.Unix())
 	learns, entry := !f.isSlow.Load(), page
 	if !isKnown {
 		entry = siblingsKey(f.key, o.Method, o.Host, o.Target)
@@ -52,7 +52,7 @@ func (c *Component) timePage(f *farm, page, client key, o *proxy.Outcome) timing
 	}
 	if u.level < maxUsualLevel {
 		t.speed, t.isQuick = timely, u.level <= maxQuickLevel || t.level+cacheHitLevels < u.level
-		if u.isSlow(o.Wait) {
+		if u.isSlow(o.ServerTime) {
 			t.speed = slow
 		}
 	}

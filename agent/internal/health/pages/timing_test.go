@@ -30,7 +30,7 @@ func newTimedFarm() *timedFarm {
 // request returns the judgement of a page that follows the last one after a pause.
 func (f *timedFarm) request(pause time.Duration, target string, took time.Duration) speed {
 	f.now, f.clients = f.now.Add(pause), f.clients+1
-	o := &proxy.Outcome{Start: f.now, Wait: took, IsTimed: true, Method: "GET", Host: "example.org", Target: target}
+	o := &proxy.Outcome{Start: f.now, ServerTime: took, Method: "GET", Host: "example.org", Target: target}
 	web := f.findFarm("web")
 	return f.timePage(web, pageKey(web.key, o.Method, o.Host, target), key(f.clients), o).speed
 }
