@@ -143,7 +143,7 @@ func checkLegibility(b tab) {
 		"well": servePage(status.NewSimCluster(3).Advance(seconds), b.t, nil), "trouble": some, "details": some + "?member=api3&url=/cart", "table": some + "?as=table",
 		"flow": servePage(status.NewEventfulCluster(9, seconds), b.t, nil) + "?farm=web", "outage": servePage(status.NewTwoSiteCluster().StopDatabase().Advance(10), b.t, nil),
 		"many": servePage(status.NewEventfulCluster(494, seconds), b.t, nil), "hostile": servePage(hostile, b.t, nil),
-		"past": servePage(newSlowNight(), b.t, nil) + fmt.Sprint("?when=", status.Now.Unix()+240),
+		"past":   servePage(newSlowNight(), b.t, nil) + fmt.Sprint("?when=", status.Now.Unix()+240),
 		"panels": servePage(newClusterWithPanels(), b.t, nil) + "?refresh=0", "names": servePage(newClusterWithLongNames(), b.t, nil) + "?route=/",
 	} {
 		if *screenshotDir == "" && name == "trouble" {

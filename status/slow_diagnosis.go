@@ -78,7 +78,8 @@ func (e *slowEvidence) add(cs *clusterStatus, f *farmStatus, p *farmSpeed, secon
 	for _, r := range cs.info.Releases {
 		// On a quiet site, the first visit may come much later.
 		isCause := r.Farm == f.name && r.Began.Before(p.spell.since.Add(minLeadTime)) && e.timelyAt.Sub(r.Ended) <= releaseWindow
-		if isCause && !slices.ContainsFunc(e.releases, func(o Release) bool { return o.Member == r.Member }) {
+		isOfRollout := r.Farm == f.name && r.Version != "" && len(e.releases) > 0 && e.releases[0].Version == r.Version
+		if (isCause || isOfRollout) && !slices.ContainsFunc(e.releases, func(o Release) bool { return o.Member == r.Member }) {
 			e.releases = append(e.releases, r)
 		}
 	}

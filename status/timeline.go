@@ -119,8 +119,8 @@ func NewTimeline(info Info, q TimelineQuery, now time.Time) Timeline {
 	}
 	t.addTotals(records, q.Farm)
 	t.addPoints(columns, q.Farm, min(length, step))
-	t.addPeaks(peaks, q.Farm)
 	t.addEntries(info.listEvents(t.From, now), q.Farm, findGaps(records, length, info.Name))
+	t.addPeaks(peaks, q.Farm)
 	t.Headline = t.describe(human.Printable(info.Cluster), now)
 	return t
 }

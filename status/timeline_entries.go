@@ -105,6 +105,7 @@ func (t *Timeline) addEntries(events []Event, farm string, gaps []Entry) {
 			t.addEntry(e)
 		}
 	}
+	t.foldHangs()
 	slowTimes := slices.DeleteFunc(slices.Clone(t.Entries), func(e Entry) bool { return !e.IsTrouble() })
 	for i := range t.Entries {
 		e := &t.Entries[i]
@@ -117,6 +118,28 @@ func (t *Timeline) addEntries(events []Event, farm string, gaps []Entry) {
 	}
 	slices.Reverse(t.Entries) // events of one moment stay in order
 	slices.SortStableFunc(t.Entries, func(a, b Entry) int { return b.At.Compare(a.At) })
+}
+
+// foldHangs leaves a note on a slow spell in place of the hangs during it, which come and go.
+func (t *Timeline) foldHangs() {
+	const note = " Some visitors waited far longer, or gave up."
+	var spells []*Entry
+	for i := range t.Entries {
+		if e := &t.Entries[i]; e.Kind == EntrySlow || e.Kind == EntryOverload {
+			spells = append(spells, e)
+		}
+	}
+	for i := range t.Entries {
+		hang := &t.Entries[i]
+		at := slices.IndexFunc(spells, func(s *Entry) bool {
+			return hang.Label == capitalize(EventStateHanging) && s.Farm == hang.Farm &&
+				s.At.Sub(hang.At) <= errorGap && cmp.Or(hang.Until, t.Until).Sub(cmp.Or(s.Until, t.Until)) <= errorGap
+		})
+		if at >= 0 {
+			spells[at].Text, hang.Kind = strings.TrimSuffix(spells[at].Text, note)+note, ""
+		}
+	}
+	t.Entries = slices.DeleteFunc(t.Entries, func(e Entry) bool { return e.Kind == "" })
 }
 
 // hasPages reports whether pages were timed around a period.
@@ -152,13 +175,15 @@ func (t *Timeline) addEntry(e Event) {
 	t.Entries = append(t.Entries, next)
 }
 
+// isOverload reports whether e is about trouble that more requests have caused.
+func (e Entry) isOverload() bool {
+	return e.Kind == EntryOverload || (e.Kind == EntrySlow && strings.Contains(e.Text, riseText))
+}
+
 // isSameSpell reports whether two entries are parts of one spell: an overload comes in waves, of
 // which only some are slow.
 func (e *Entry) isSameSpell(next Entry) bool {
-	isPart := func(e Entry) bool {
-		return e.Kind == EntryOverload || (e.Kind == EntrySlow && strings.Contains(e.Text, riseText))
-	}
-	return isPart(*e) && isPart(next) && e.Farm == next.Farm && next.At.Sub(cmp.Or(e.Until, next.At)) <= errorGap
+	return e.isOverload() && next.isOverload() && e.Farm == next.Farm && next.At.Sub(cmp.Or(e.Until, next.At)) <= errorGap
 }
 
 // mergeSpell makes e cover both periods, with the text of the first slow one.
@@ -255,12 +280,13 @@ func (e *Entry) addToRelease(next Entry) {
 			e.Hosts = append(e.Hosts, host)
 		}
 	}
+	slices.SortFunc(e.Hosts, human.CompareNatural)
 	e.Text = cmp.Or(e.Version, "A release") + " was deployed on " + cmp.Or(human.List(e.Hosts, MaxNamedMembers), "no host") + "."
 }
 
 func capitalize(text string) string { return MapFirstRune(unicode.ToUpper, text) }
 
-// addPeaks sets t.Peaks for a farm, or all if that is "".
+// addPeaks sets t.Peaks for a farm, or all if that is "". t.Entries must be set.
 func (t *Timeline) addPeaks(peaks history.Peaks, farm string) {
 	t.Peaks = []Peak{}
 	for name, p := range peaks {
@@ -271,6 +297,12 @@ func (t *Timeline) addPeaks(peaks history.Peaks, farm string) {
 		peak.Text = fmt.Sprintf("The busiest ten minutes of %s had %s requests/s, and its hosts were %s busy.",
 			t.labelFarm(name), FormatRate(peak.Rate), FormatWholePercent(peak.Busy))
 		peak.Survives, peak.Answer = judgeLoss(p.Demand)
+		isInPeak := func(e Entry) bool {
+			return e.isOverload() && e.Farm == name && e.At.Before(peak.Until) && cmp.Or(e.Until, peak.Until).After(peak.At)
+		}
+		if peak.Survives != "no" && slices.ContainsFunc(t.Entries, isInPeak) { // a mean hides a short crowd
+			peak.Survives, peak.Answer = "no", "It would not have survived the loss of a web server: for a while, it was overloaded with all of them."
+		}
 		t.Peaks = append(t.Peaks, peak)
 	}
 	slices.SortFunc(t.Peaks, func(a, b Peak) int { return cmp.Or(cmp.Compare(b.Busy, a.Busy), cmp.Compare(a.Farm, b.Farm)) })

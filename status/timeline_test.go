@@ -154,6 +154,29 @@ func TestSlowDatabaseIsNoPeak(t *testing.T) {
 	}
 }
 
+func TestShortCrowdIsOneEntryAndNoSafePeak(t *testing.T) {
+	s := status.NewSimCluster(3).Advance(11 * 60)
+	span := func(from, until int, state, why string) status.Event {
+		return status.Event{At: s.Now.Add(time.Duration(from) * time.Second), Until: s.Now.Add(time.Duration(until) * time.Second), Farm: "web", State: state, Why: why}
+	}
+	s.Info.StoredEvents = func(time.Time) []status.Event {
+		return []status.Event{
+			span(-300, -210, "overload", "requests to web rose from 60/s to 600/s, and some waited in a queue"),
+			span(-298, -250, "slow", "pages of web took 2.0 s instead of 50 ms, as requests rose from 60/s to 600/s"),
+			span(-280, -270, "hanging", "clients give up"), span(-260, -200, "hanging", "clients give up"),
+			span(-100, -40, "hanging", "clients give up"),
+		}
+	}
+	timeline := status.NewTimeline(s.Info, status.TimelineQuery{Since: s.Now.Add(-time.Hour)}, s.Now)
+	const want = "Pages of web took 2.0 s instead of 50 ms, as requests rose from 60/s to 600/s. Some visitors waited far longer, or gave up."
+	if e := timeline.Entries; len(e) != 2 || e[0].Label != "Hanging" || e[1].Text != want || e[1].Until.Sub(e[1].At) != 90*time.Second {
+		t.Errorf("the entries are %+v", e)
+	}
+	if timeline.Peaks[0].Survives != "no" {
+		t.Errorf("the peak is %+v", timeline.Peaks[0])
+	}
+}
+
 func TestDeploymentIsOneEntry(t *testing.T) {
 	s := status.NewSimCluster(2).Advance(20)
 	for _, host := range []string{"www1", "www2"} {

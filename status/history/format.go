@@ -150,11 +150,11 @@ func (d *decoder) readEntries(r *Record, names map[string]string) {
 	}
 	// The lists of fields are made once, and each entry is read into the same variables.
 	var (
-		name  string
-		site  Site
-		t     node.PageTally
-		f     Farm
-		h     Host
+		name string
+		site Site
+		t    node.PageTally
+		f    Farm
+		h    Host
 	)
 	n, texts, fields := d.count(), site.texts(), t.Fields()
 	r.Sites = make(map[Site]node.PageTally, min(n, MaxSites))
