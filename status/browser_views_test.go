@@ -80,7 +80,7 @@ func checkTimeline(b tab) {
 func checkFocus(b tab) {
 	s := status.NewEventfulCluster(14, 30)
 	s.AddNode("lb2")
-	for i := range 12 {
+	for i := range 14 {
 		s.Info.History.Add(status.Event{At: s.Now, Member: "www2", State: "reload", Who: fmt.Sprint(i)})
 	}
 	var fails atomic.Bool
@@ -94,7 +94,7 @@ func checkFocus(b tab) {
 	b.waitUntil(`document.activeElement.search === "?member=lb2"`)
 	b.press(`a.host[href="?member=www2"]`, kb.Enter)
 	b.press(`#timeline a[href*="all=events"]:not([href*="when"])`, kb.Enter)
-	b.waitUntil(`$("#timeline ol").textContent.match(/Reload/g).length === 12 && document.activeElement.id === "timeline"`)
+	b.waitUntil(`$("#timeline ol").textContent.match(/Reload/g).length === 14 && document.activeElement.id === "timeline"`)
 	b.waitUntil(`($('a.host[href$="=www3"]').focus(), true)`)
 	fails.Store(true)
 	b.waitUntil(`$('a.host.lost[href$="=www12"]')`)

@@ -52,7 +52,7 @@ func (h *History) FindPast(at time.Time, farm string) Past {
 // appendPastRows appends the rows of a host. The history does not divide its load among its farms,
 // so the first row has all of it.
 func appendPastRows(rows []Row, name string, h history.Host, farm string) []Row {
-	const memoryScale, minOtherWork = 1 << 30, 0.05
+	const memoryScale, minOtherWork = 1 << 30, 0.2
 	p := newHostPoint(h)
 	row := Row{Name: name, Physical: h.Role == history.Static, WatchOnly: h.Role == history.Watch, Condition: p.Condition, Busy: &p.Busy}
 	row.State = cmp.Or(map[Condition]State{Lost: Down, Aside: Draining}[p.Condition], Up)

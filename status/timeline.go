@@ -70,13 +70,15 @@ type HostPoint struct {
 	Other     float64   `json:"other_work_share"`
 	OtherKind string    `json:"other_work_kind,omitempty"`
 	OtherUnit string    `json:"other_work_unit,omitempty"`
-	Condition Condition `json:"condition"` // the worst that has lasted for a tenth of the step
+	Condition Condition `json:"condition"` // lost or failing from a tenth of the step, aside from half
 }
 
 // TimelineQuery selects a part of the history.
 type TimelineQuery struct {
 	Since time.Time `json:"since"`
 	Farm  string    `json:"farm,omitempty"` // "" for all
+	// FitsRecords lets the points begin with the first record, if that is much later than Since.
+	FitsRecords bool `json:"-"`
 }
 
 const maxTimelinePoints = 150
@@ -95,12 +97,21 @@ func chooseStep(period time.Duration) time.Duration {
 // NewTimeline reads the history from q.Since until now. It may wait for the disk.
 func NewTimeline(info Info, q TimelineQuery, now time.Time) Timeline {
 	now = now.Round(0)
-	period := min(max(now.Sub(q.Since), time.Minute), history.HourRetention)
+	t := readTimeline(info, q, q.Since, now)
+	if age := now.Sub(t.Began); q.FitsRecords && age < now.Sub(q.Since)/2 {
+		return readTimeline(info, q, now.Add(-max(age+time.Minute, history.StepRetention)), now)
+	}
+	return t
+}
+
+// readTimeline is like NewTimeline, but its points begin at since.
+func readTimeline(info Info, q TimelineQuery, since, now time.Time) Timeline {
+	period := min(max(now.Sub(since), time.Minute), history.HourRetention)
 	step := chooseStep(period.Round(time.Minute))
 	// The last point holds the last step that has ended.
 	t := Timeline{Until: now.Add(-history.Step).Truncate(step).Add(step), Step: step.Seconds()}
 	t.From = t.Until.Add(-(period.Round(time.Minute) + step - 1).Truncate(step))
-	if step > history.Step && t.From.After(q.Since) && period < history.HourRetention && period%step > time.Minute {
+	if step > history.Step && t.From.After(since) && period < history.HourRetention && period%step > time.Minute {
 		t.From = t.From.Add(-step)
 	}
 	store := info.History.findStore()
@@ -119,7 +130,10 @@ func NewTimeline(info Info, q TimelineQuery, now time.Time) Timeline {
 	}
 	t.addTotals(records, q.Farm)
 	t.addPoints(columns, q.Farm, min(length, step))
-	t.addEntries(info.listEvents(t.From, now), q.Farm, findGaps(records, length, info.Name))
+	t.addEntries(info.listEvents(q.Since, now), q.Farm, findGaps(records, length, info.Name))
+	if length == time.Minute {
+		t.addFailures(records)
+	}
 	t.addPeaks(peaks, q.Farm)
 	t.Headline = t.describe(human.Printable(info.Cluster), now)
 	return t
@@ -292,7 +306,7 @@ func newHostPoint(h history.Host) *HostPoint {
 		p.Condition = Lost
 	case h.Failing > least:
 		p.Condition = Failing
-	case h.Aside > least:
+	case h.Aside > h.Seconds/2:
 		p.Condition = Aside
 	}
 	return p

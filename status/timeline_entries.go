@@ -11,6 +11,7 @@ import (
 	"unicode"
 
 	"backhand/gossip/finding"
+	"backhand/gossip/node"
 	"backhand/gossip/text/human"
 	"backhand/status/history"
 )
@@ -89,7 +90,7 @@ func findGaps(records []*history.Record, length time.Duration, agent string) (ga
 		if end := records[i-1].Start.Add(length); records[i].Start.After(end) {
 			gaps = append(gaps, Entry{
 				At: end, Until: records[i].Start, Kind: EntryGap, Label: "No data",
-				Text: "The agent on " + human.Printable(agent) + " has no record of this time. The history on another host may.",
+				Text: "The agent on " + human.Printable(agent) + " has no record of this time. That on another host may have one.",
 			})
 		}
 	}
@@ -140,6 +141,32 @@ func (t *Timeline) foldHangs() {
 		}
 	}
 	t.Entries = slices.DeleteFunc(t.Entries, func(e Entry) bool { return e.Kind == "" })
+}
+
+// addFailures says in each spell how many of its pages have failed, if that is 1% or more.
+func (t *Timeline) addFailures(minutes []*history.Record) {
+	for i := range t.Entries {
+		e := &t.Entries[i]
+		if e.Kind != EntrySlow && e.Kind != EntryOverload {
+			continue
+		}
+		var sum node.PageTally
+		first, _ := slices.BinarySearchFunc(minutes, e.At.Truncate(time.Minute), func(r *history.Record, at time.Time) int { return r.Start.Compare(at) })
+		for _, r := range minutes[first:] {
+			if r.Start.After(cmp.Or(e.Until, t.Until)) {
+				break
+			}
+			for site, pages := range r.Sites {
+				if site.Farm == e.Farm {
+					sum.Add(pages)
+				}
+			}
+		}
+		if sum.Failed > 0 && float64(sum.Failed) >= criticalErrorRatio*float64(sum.Pages) {
+			e.Level = finding.LevelErrors
+			e.Text += " In those minutes, " + human.Count(sum.Failed) + " of " + human.Count(sum.Pages) + " pages failed."
+		}
+	}
 }
 
 // hasPages reports whether pages were timed around a period.
@@ -216,7 +243,9 @@ func (t *Timeline) newEntry(e Event) Entry {
 		var meanwhile string
 		text, meanwhile, _ = strings.Cut(capitalize(e.Why), meanwhileText)
 		entry.Kind, entry.Level = EntrySlow, finding.LevelLook
-		if meanwhile != "" {
+		if meanwhile != "" && strings.Contains(text, riseText) { // the requests have probably caused it
+			text += meanwhileText + meanwhile
+		} else if meanwhile != "" {
 			entry.Note = "Meanwhile, " + meanwhile + "."
 		}
 	case e.State == eventStateOverload:
@@ -239,8 +268,8 @@ func (t *Timeline) newEntry(e Event) Entry {
 		text += ", by " + e.Who
 	}
 	entry.Text = strings.TrimRight(text, " .") + "."
-	if e.EndUnknown {
-		entry.Text += " The agent stopped before the end."
+	if e.EndUnknown && entry.Kind != EntryRoutine {
+		entry.Text += " This agent did not see the end."
 	}
 	return entry
 }
@@ -297,11 +326,10 @@ func (t *Timeline) addPeaks(peaks history.Peaks, farm string) {
 		peak.Text = fmt.Sprintf("The busiest ten minutes of %s had %s requests/s, and its hosts were %s busy.",
 			t.labelFarm(name), FormatRate(peak.Rate), FormatWholePercent(peak.Busy))
 		peak.Survives, peak.Answer = judgeLoss(p.Demand)
-		isInPeak := func(e Entry) bool {
-			return e.isOverload() && e.Farm == name && e.At.Before(peak.Until) && cmp.Or(e.Until, peak.Until).After(peak.At)
-		}
-		if peak.Survives != "no" && slices.ContainsFunc(t.Entries, isInPeak) { // a mean hides a short crowd
-			peak.Survives, peak.Answer = "no", "It would not have survived the loss of a web server: for a while, it was overloaded with all of them."
+		isOverload := func(e Entry) bool { return e.isOverload() && e.Farm == name }
+		if peak.Survives != "no" && slices.ContainsFunc(t.Entries, isOverload) { // a mean hides a short crowd
+			peak.Survives = "no"
+			peak.Answer = "But a burst of requests was too much even for all web servers, so do not count on surviving the loss of one."
 		}
 		t.Peaks = append(t.Peaks, peak)
 	}

@@ -59,6 +59,35 @@ func TestMomentShowsTheMapAsItWas(t *testing.T) {
 	wantNoTexts(t, "the page for an invalid time", getPage(s, "?when=-1&period=1y"), "as it was:", "1y")
 }
 
+func TestYoungHistoryFillsTheWidth(t *testing.T) {
+	s := newSlowNight()
+	for _, period := range []time.Duration{24 * time.Hour, 30 * 24 * time.Hour} {
+		timeline := status.NewTimeline(s.Info, status.TimelineQuery{Since: s.Now.Add(-period), FitsRecords: true}, s.Now)
+		if length := timeline.Until.Sub(timeline.From); length > time.Hour || timeline.From.After(status.Now) {
+			t.Errorf("six minutes of %v are drawn as %v from %v", period, length, timeline.From)
+		}
+	}
+}
+
+func TestSpellCountsItsFailedPages(t *testing.T) {
+	s := status.NewSimCluster(3).SetPages(60, 0, 0).Advance(60).SetPages(60, 60, time.Second).Advance(20)
+	s.Node("lb").Pages[0].Add(node.PageTally{Pages: 600, Failed: 600})
+	e := status.NewTimeline(s.Advance(20).Info, status.TimelineQuery{Since: s.Now.Add(-time.Hour)}, s.Now).Entries[0]
+	if e.Level != finding.LevelErrors || !strings.Contains(e.Text, "In those minutes, 600 of ") {
+		t.Errorf("got %+v", e)
+	}
+}
+
+func TestLinksToOtherAgentsKeepTheStatusPort(t *testing.T) {
+	s := status.NewSimCluster(1).Advance(1)
+	for host, want := range map[string]string{"10.58.4.1:4445": "http://10.58.4.2:4445/", "10.58.4.1:80": "http://10.58.4.2:80/", "lb": "http://10.58.4.2:80/"} {
+		w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "http://"+host+page.DefaultPrefix, nil)
+		r.RemoteAddr = "127.0.0.1:1"
+		page.NewHandler(page.Config{Source: s.Source, Now: s.Clock}).ServeHTTP(w, r)
+		status.WantTexts(t, "the page at "+host, w.Body.String(), `<a href="`+want)
+	}
+}
+
 func TestWatchedHostIsNoFront(t *testing.T) {
 	s := newSlowNight()
 	fronts, watched, _ := strings.Cut(getPage(s, ""), "Hosts that serve no site")

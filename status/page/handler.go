@@ -179,6 +179,7 @@ func (h *handler) newPage(r *http.Request) page {
 	q := r.URL.Query()
 	p := page{cachedView: h.loadView(q.Has("live")), Options: parsePageOptions(q), Viewer: describeClient(r), CanExplain: h.cfg.Explain != nil}
 	p.IsTunneled = isLoopbackHost(r.Host)
+	p.statusPort = p.findStatusPort(r)
 	h.readHistory(&p, q.Get("live") == "poll")
 	// A poll would give another random choice each second.
 	if p.CanExplain && p.Options.ExplainURL != "" && q.Get("live") != "poll" {

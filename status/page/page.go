@@ -6,6 +6,8 @@ import (
 	"embed"
 	"fmt"
 	"html/template"
+	"net"
+	"net/http"
 	"net/netip"
 	"net/url"
 	"slices"
@@ -81,6 +83,8 @@ type page struct {
 	CanExplain  bool
 	Explanation *Explanation // nil unless requested
 
+	statusPort string // see findStatusPort
+
 	period   period
 	timeline *status.Timeline // nil if the disk is too slow
 	past     *status.Past     // nil unless the viewer has chosen a moment
@@ -139,6 +143,9 @@ func (p page) PeerLinks() (out []link) {
 			if host, secure := strings.CutPrefix(r.Address, "https://"); secure {
 				to.Scheme, to.Host = "https", host
 			}
+			if p.statusPort != "" {
+				to.Scheme, to.Host = "http", net.JoinHostPort(to.Hostname(), p.statusPort)
+			}
 			l := link{p.HostLabel(r.Name), to.String()}
 			if p.IsTunneled && !isLoopbackHost(to.Host) {
 				l = link{Text: l.Text + " at " + to.Host}
@@ -149,6 +156,17 @@ func (p page) PeerLinks() (out []link) {
 		}
 	}
 	return out
+}
+
+// findStatusPort returns the port of a request for plain HTTP, unless it is that of this node's
+// address. The other hosts then presumably open their pages on the same port, as after setup.
+func (p page) findStatusPort(r *http.Request) string {
+	port := (&url.URL{Host: r.Host}).Port()
+	isOfNode := func(row status.Row) bool { return row.Self && strings.HasSuffix(row.Address, ":"+port) }
+	if r.TLS != nil || p.IsTunneled || slices.ContainsFunc(p.cachedView.Rows, isOfNode) {
+		return ""
+	}
+	return port
 }
 
 // isLoopbackHost reports whether the host of a URL is the viewer's own machine.

@@ -19,11 +19,12 @@ type period struct {
 
 var periods = []period{{"15m", "15 minutes", 15 * time.Minute}, {"24h", "24 hours", 24 * time.Hour}, {"30d", "30 days", 30 * 24 * time.Hour}}
 
-// youngHistory is the age below which a history is shown for 15 minutes, and not for a day.
-const youngHistory = time.Hour
-
+// findPeriod returns the period with the key, or else a day.
 func findPeriod(key string) period {
-	return periods[max(slices.IndexFunc(periods, func(p period) bool { return p.key == key }), 0)]
+	if i := slices.IndexFunc(periods, func(p period) bool { return p.key == key }); i >= 0 {
+		return periods[i]
+	}
+	return periods[1]
 }
 
 // readHistory sets the timeline and the past that the options select.
@@ -32,15 +33,9 @@ func (h *handler) readHistory(p *page, isPoll bool) {
 	if farms := p.narrow().farms; len(farms) == 1 {
 		farm = farms[0]
 	}
-	read := func(key string) {
-		p.period = findPeriod(key)
-		q := status.TimelineQuery{Since: v.Now.Add(-p.period.length), Farm: farm}
-		p.timeline = h.timelines.get(historyKey{key, farm}, v.Now, isPoll, func() status.Timeline { return status.NewTimeline(v.info, q, v.Now) })
-	}
-	read(cmp.Or(p.Options.Period, periods[1].key))
-	if t := p.timeline; p.Options.Period == "" && t != nil && (t.Began.IsZero() || v.Now.Sub(t.Began) < youngHistory) {
-		read(periods[0].key)
-	}
+	p.period = findPeriod(p.Options.Period)
+	q := status.TimelineQuery{Since: v.Now.Add(-p.period.length), Farm: farm, FitsRecords: true}
+	p.timeline = h.timelines.get(historyKey{p.period.key, farm}, v.Now, isPoll, func() status.Timeline { return status.NewTimeline(v.info, q, v.Now) })
 	if at := p.Options.moment(); !at.IsZero() {
 		p.past = cmp.Or(
 			h.pasts.get(historyKey{p.Options.Moment, farm}, v.Now, isPoll, func() status.Past { return v.history.FindPast(at, farm) }),
@@ -84,7 +79,7 @@ func (p page) Timeline() *timelineSection {
 	if !t.Began.IsZero() {
 		s.Drawing = p.draw(&t)
 	}
-	const maxLines = 10
+	const maxLines = 12
 	entries, isExpanded := t.Entries, p.Options.ExpandedList == "events"
 	if isExpanded {
 		entries = cell.PickEntries(entries, maxExpandedLines)

@@ -70,8 +70,8 @@ func placeLabel(text string, begin, otherEnd float64) mark {
 	return mark{X: formatPlace(min(begin, lastBegin)), Text: text}
 }
 
-// minLabelGap is the share of the axis that a label needs on a phone.
-const minLabelGap = 0.3
+// The name of a job, and that of a release, need these shares of the axis on a phone.
+const minLabelGap, minFlagGap = 0.3, 0.08
 
 func (p page) draw(t *status.Timeline) *drawing {
 	d, a := &drawing{Width: len(t.Points), Traffic: drawTraffic(t)}, axis{t.From, t.Until}
@@ -90,13 +90,14 @@ func (p page) draw(t *status.Timeline) *drawing {
 	lastLabel := math.Inf(1)
 	for _, e := range t.Entries {
 		switch x := a.shareOf(e.At); {
+		case !e.Until.IsZero() && e.Until.Before(t.From):
 		case e.IsTrouble() && len(d.Frames) < maxMarks:
 			d.Frames = append(d.Frames, a.span(e.At, cmp.Or(e.Until, t.Until), e.Kind))
 		case e.Kind == status.EntryRelease && len(d.Flags) < maxMarks:
 			flag := mark{X: formatPlace(x)}
-			if lastLabel-x > minLabelGap/2 {
+			if lastLabel-x > minFlagGap {
 				flag.Text, lastLabel = tabular.Truncate(cmp.Or(e.Version, "release"), 12), x
-				flag.Class = map[bool]string{true: "end"}[x > 1-minLabelGap/2]
+				flag.Class = map[bool]string{true: "end"}[x > 1-minFlagGap/2]
 			}
 			d.Flags = append(d.Flags, flag)
 		}
@@ -127,15 +128,16 @@ func weighTrouble(l status.Lane) (weight float64) {
 	return weight + float64(len(l.Points))*status.BoolToFloat(l.Role == history.Watch)
 }
 
-// drawTicks returns about five round times.
+// drawTicks returns up to six round times.
 func drawTicks(a axis, zone *time.Location) (ticks []mark) {
 	const margin = 0.05
 	year, month, day := a.from.In(zone).Date()
-	minutes, layout := 3, "15:04"
-	if period := a.until.Sub(a.from); period > 48*time.Hour {
-		minutes, layout = 6*24*60, "Jan 2"
-	} else if period > time.Hour {
-		minutes = 4 * 60
+	const maxTicks, day24 = 6, 24 * 60
+	choices := []int{3, 5, 10, 30, 60, 2 * 60, 4 * 60, 12 * 60, day24, 2 * day24, 6 * day24}
+	fits := slices.IndexFunc(choices, func(n int) bool { return a.until.Sub(a.from).Minutes() <= float64(maxTicks*n) })
+	minutes, layout := choices[(fits+len(choices))%len(choices)], "15:04"
+	if minutes >= day24 {
+		layout = "Jan 2"
 	}
 	for i := 0; ; i += minutes {
 		t := time.Date(year, month, day, 0, i, 0, 0, zone)
@@ -191,7 +193,7 @@ func drawTraffic(t *status.Timeline) []lane {
 		times.Note = "usually " + status.FormatLatency(t.Usual)
 	}
 	const minFailedShare, minFailedHeight = 0.01, 0.1
-	requests := lane{Name: "Requests", Note: "at most " + status.FormatRate(highest) + "/s", Paths: slices.Concat(
+	requests := lane{Name: "Requests", Note: "top: " + status.FormatRate(highest) + "/s over " + cell.StepText(*t), Paths: slices.Concat(
 		knownPath(t.Points),
 		areaPath("", t.Points, func(p *status.Point) float64 { return p.Rate / highest }),
 		areaPath("lost", t.Points, func(p *status.Point) float64 {

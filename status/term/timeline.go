@@ -23,7 +23,7 @@ func WriteTimeline(w io.Writer, t status.Timeline, now time.Time, width int) err
 	b := bufio.NewWriter(w)
 	writeLine(b, width, "%s", t.Headline)
 	if t.Began.Sub(t.From) > max(time.Minute, time.Duration(t.Step)*time.Second) {
-		writeLine(b, width, "This agent has no record from before %s.", cell.PeriodText(t.Began, t.Began, now))
+		writeLine(b, width, "This agent has no figures from before %s.", cell.PeriodText(t.Began, t.Began, now))
 	}
 	isRoutine := func(e status.Entry) bool { return e.Kind == status.EntryRoutine }
 	entries := cell.PickEntries(slices.DeleteFunc(slices.Clone(t.Entries), isRoutine), maxTimelineEntries)
@@ -42,7 +42,11 @@ func WriteTimeline(w io.Writer, t status.Timeline, now time.Time, width int) err
 		writeLine(b, width, "Whether the sites would survive the loss of a host is unknown: that takes ten minutes "+
 			"with requests, and the capacity of each static server.")
 	}
-	writeTable(b, hostPeakTable(t.Hosts), width)
+	if table := hostPeakTable(t.Hosts); len(table.Rows) > 0 {
+		fmt.Fprintln(b)
+		writeLine(b, width, "The highest means over %s; a shorter period shows shorter peaks:", cell.StepText(t))
+		table.Write(b, width)
+	}
 	return b.Flush()
 }
 
@@ -66,7 +70,7 @@ func writeSentences(b *bufio.Writer, rows [][2]string, width int) {
 // hostPeakTable returns the highest values among the points of each host.
 func hostPeakTable(lanes []status.Lane) tabular.Table {
 	g := tabular.Table{Columns: []tabular.Column{
-		{Title: "AT MOST"},
+		{Title: "HOST"},
 		{Title: "REQ/S", AlignRight: true},
 		{Title: "BUSY", AlignRight: true},
 		{Title: "CPU", AlignRight: true},

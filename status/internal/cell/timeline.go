@@ -31,6 +31,11 @@ func PeriodText(from, until, now time.Time) string {
 	return format(from, now) + " to " + format(until, from)
 }
 
+// StepText returns the length of a timeline's points, such as "10 min".
+func StepText(t status.Timeline) string {
+	return FormatRoughDuration(time.Duration(t.Step) * time.Second)
+}
+
 // PickEntries returns the most important entries, at most limit, in their order.
 func PickEntries(all []status.Entry, limit int) (picked []status.Entry) {
 	if len(all) <= limit {
