@@ -43,7 +43,7 @@ func (m *Meter) working() int { return m.active() - m.light }
 
 // countArrival counts a request that is not a stream, and queues it if necessary.
 func (m *Meter) countArrival(r *Metered, job *Job) {
-	m.paths.keepsKnown = m.limiter.limit > 0 || m.evidence.elapsed > 0
+	m.paths.keepsKnown = m.limiter.limit > 0 || m.evidence.elapsed > 0 || m.polls.queued > 0
 	if job.Page && !m.hasPages {
 		m.forgetCallsForPages()
 	}
@@ -130,7 +130,7 @@ func (m *Meter) admitEntry(e *QueueEntry[waiter]) {
 
 // startWaiter lets a request that has left its queue go on.
 func (m *Meter) startWaiter(w *waiter) {
-	w.requestStart, w.admitted = requestStart{m.updatedAt, m.working(), m.ended}, true
+	w.requestStart, w.admitted = requestStart{m.updatedAt, m.working(), m.polls.working, m.ended}, true
 	if w.wake != nil {
 		w.wake()
 	}

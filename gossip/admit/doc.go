@@ -11,8 +11,15 @@
 //     beyond twice those in use. TestPathEarnsPlacesByKeepingItsSpeed.
 //   - Calls that only wait (idle_places.go): two more places than were open beside two timely
 //     pages. TestLongPollsHideNoCrawler.
-//   - Gates for supposed long polls (poll_gates.go): close only while pages are late, and widen
-//     with timely pages or without any. TestCrawlerOnAQuietPathIsNoLongPoll, TestGateOpensWithoutPages.
+//   - Gates for supposed long polls (poll_gates.go): close only beside slow pages or a queue, and
+//     widen with timely pages or without any. TestCrawlerOnAQuietPathIsNoLongPoll,
+//     TestGateOpensWithoutPages.
+//   - Closing before pages are late (gate_trials.go): only beside as many new calls as the capacity.
+//     TestSlowPagesCloseTheGates.
+//   - Trials at the gates (gate_trials.go): quadruple one path at a time; work adds half of the
+//     capacity. TestPollsTryBeforeWork, TestCrawlerOnASecondQuietPathIsNoLongPoll.
+//   - Typical times rest while a gate has a queue (meter_response.go): the gates measure an origin's
+//     own slowdown instead. TestTypicalTimesDoNotFollowAGate, TestGateOpensAtAnOriginThatStaysSlow.
 //   - Waiting for orphans (orphans.go): ends with a response, or after two minutes.
 //     TestThrashingApplicationCatchesUp, TestWaitForOrphansEnds.
 //   - Turns in advance (early_admission.go): twice the limit; none beside a far lighter group.

@@ -157,9 +157,9 @@ func (m *Meter) Admit(r *Metered, now time.Time, job Job) bool {
 		return false
 	}
 	*r = Metered{meter: m, pinned: job.Pinned, waiting: job.Stream, isFile: job.File, isPage: job.Page, marks: m.marks}
-	r.requestStart = requestStart{m.updatedAt, m.working() + 1, m.ended}
+	r.requestStart = requestStart{m.updatedAt, m.working() + 1, m.polls.working, m.ended}
 	m.firstRequestAt = cmp.Or(m.firstRequestAt, m.updatedAt)
-	if job.Poll || (!job.Stream && !job.Page && !job.File && m.polls.holdsBack(job.Class)) {
+	if job.Poll || (!job.Stream && !job.Page && !job.File && m.polls.holdsBack(&job)) {
 		r.gate, r.waiting = m.polls.find(job.Class), true
 	} else if !job.Stream {
 		m.countArrival(r, &job)
@@ -238,6 +238,8 @@ func (m *Meter) endRequest(r *Metered, now time.Time, result node.Result, took t
 		m.waiting--
 	} else if r.light {
 		m.light--
+	} else if r.gate != nil {
+		m.polls.working--
 	}
 	m.publishLoad()
 	if r.gate != nil {

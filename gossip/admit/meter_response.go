@@ -68,7 +68,8 @@ func (m *Meter) recordResponseTime(r *Metered, result node.Result, took float64)
 	r.path.recentSeconds += (took - r.path.recentSeconds) / trendMemory
 	isSlowCall := !r.isFile && r.path.hasSlowCalls()
 	predictsPages := !r.hasIdlePlace && !(isSlowCall && m.hasPages)
-	isCalm := r.concurrency <= normal && m.working() < largeBacklog*normal && l.limit == 0
+	// Beside a crawler at its gate, the typical times would follow the gate, and the gate them.
+	isCalm := r.concurrency <= normal && m.working() < largeBacklog*normal && l.limit == 0 && m.polls.queued == 0
 	if result == node.Completed && isCalm && !r.path.isNewCrowd() {
 		if level > m.slots && !r.light {
 			logTime -= math.Log(level / m.slots)
@@ -117,7 +118,7 @@ func (m *Meter) recordResponseTime(r *Metered, result node.Result, took float64)
 		}
 	}
 	// Responses are not typical in an overload or a stall, or beside a crowd of long polls.
-	if m.options.Learn && !isGuess && l.state == limitOpen && !e.isCollapsed() && !e.hasIdleCrowd() {
+	if m.options.Learn && !isGuess && l.state == limitOpen && m.polls.queued == 0 && !e.isCollapsed() && !e.hasIdleCrowd() {
 		overtaken := max(min(level-ended, float64(m.working())), 0)
 		m.slots = m.fit.add(m.options.Slots, level, overtaken, slowdown, weight*weight)
 	}

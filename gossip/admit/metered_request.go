@@ -44,6 +44,7 @@ func (r *Metered) isKnownWork() bool {
 type requestStart struct {
 	startedAt    time.Duration
 	concurrency  int    // working requests, including this one
+	gated        int    // those of them that have a gate
 	endedAtStart uint64 // Meter.ended
 }
 
@@ -113,6 +114,11 @@ func (r *Metered) setWaiting(now time.Time, resting bool) {
 		m.light--
 	} else if r.light {
 		m.light++
+	}
+	if r.gate != nil && resting {
+		m.polls.working--
+	} else if r.gate != nil {
+		m.polls.working++
 	}
 	r.waiting = resting
 	if resting {

@@ -338,12 +338,11 @@ func TestCostlyCrawlerIsLimited(t *testing.T) {
 	})
 }
 
-// Pages are so much quicker than the crawler's reports that those could pass for long polls. At
-// about one site in twenty they do: pages never become late, so their usual time follows the gate.
+// Pages are so much quicker than the crawler's reports that those could pass for long polls.
 //
 //ci:slow
 func TestCrawlerOfVeryCostlyPathIsLimited(t *testing.T) {
-	wantMeanAtMost(t, "visitors' time in pages", 5, func(s *modelSite) float64 {
+	forSites(t, func(t *testing.T, s *modelSite) {
 		s.pageTime, s.workers = s.pageTime/10, 50*s.cores
 		visitors := s.arrive(modelClients{load: 0.02})
 		s.runFor(200)
@@ -352,7 +351,7 @@ func TestCrawlerOfVeryCostlyPathIsLimited(t *testing.T) {
 		}})
 		s.runFor(400)
 		s.measure(1800, visitors)
-		return visitors.mean() / s.pageTime
+		wantAtMost(t, "visitors' time in pages", visitors.mean()/s.pageTime, 10)
 	})
 }
 

@@ -11,8 +11,8 @@ type pathTable struct {
 	pages                [96]pathTime
 	files                [32]pathTime
 	rarePages, rareFiles pathTime
-	// keepsKnown is set during a backlog or a limit. A crawler's requests then hold most entries,
-	// and no typical time can be learned again.
+	// keepsKnown is set during a backlog, a limit or a queue at a gate. A crawler's requests then hold
+	// most entries, and no typical time can be learned again.
 	keepsKnown bool
 }
 

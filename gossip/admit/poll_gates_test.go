@@ -1,6 +1,7 @@
 package admit
 
 import (
+	"fmt"
 	"math"
 	"slices"
 	"testing"
@@ -16,8 +17,9 @@ type meterLab struct {
 }
 
 var (
-	labPage = Job{Class: node.Mix(1), Limit: math.Inf(1), Page: true}
-	labPoll = Job{Class: node.Mix(2), Limit: math.Inf(1), Stream: true, Poll: true}
+	labPage  = Job{Class: node.Mix(1), Limit: math.Inf(1), Page: true}
+	labPoll  = Job{Class: node.Mix(2), Limit: math.Inf(1), Stream: true, Poll: true}
+	labCrawl = Job{Class: node.Mix(3), Limit: math.Inf(1), Stream: true, Poll: true}
 )
 
 func newMeterLab() *meterLab {
@@ -54,6 +56,14 @@ func (l *meterLab) servePages(count int) {
 	for range count {
 		l.endAfter(100*time.Millisecond, node.Completed, l.start(labPage, 1))
 		l.wait(900 * time.Millisecond)
+	}
+}
+
+// serveSlowPages sends a page each second, which takes five times as long but is not late.
+func (l *meterLab) serveSlowPages(count int) {
+	for range count {
+		l.endAfter(500*time.Millisecond, node.Completed, l.start(labPage, 1))
+		l.wait(500 * time.Millisecond)
 	}
 }
 
@@ -120,7 +130,6 @@ func TestQueuedRequestsThatBecomePollsWaitAtTheirGate(t *testing.T) {
 	l := newMeterLab()
 	search := Job{Class: labPoll.Class, Limit: math.Inf(1)}
 	l.endAfter(time.Second, node.Completed, l.start(search, 1))
-	l.stall()
 	l.Restore(MeterState{PageSeconds: .1, Limit: 3})
 	pages, queued := l.start(labPage, 3), l.start(search, 30)
 	l.wantQueued(t, "at the limit", 30)
@@ -143,10 +152,99 @@ func TestWorkIsTriedInSmallSteps(t *testing.T) {
 	for _, row := range []struct {
 		gate pollGate
 		want float64
-	}{{pollGate{idle: 7}, 14}, {pollGate{idle: 7, isWork: true}, 8}, {pollGate{idle: .5, isWork: true}, 1}} {
-		if got := row.gate.trial(); got != row.want {
-			t.Errorf("%+v: the trial has %v, want %v", row.gate, got, row.want)
+	}{{pollGate{idle: 7}, 24}, {pollGate{idle: 7, isWork: true}, 1}, {pollGate{idle: .5, isWork: true}, 1}} {
+		if got := row.gate.nextTrial(2); got != row.want {
+			t.Errorf("%+v: the trial adds %v, want %v", row.gate, got, row.want)
 		}
+	}
+}
+
+func TestSlowPagesCloseTheGates(t *testing.T) {
+	for _, row := range []struct{ open, wantQueued int }{{open: 1}, {open: 8, wantQueued: 20}} {
+		l := newMeterLab()
+		l.start(labPoll, row.open)
+		l.serveSlowPages(1)
+		l.start(labPoll, 20)
+		l.wantQueued(t, fmt.Sprint("after a slow page beside ", row.open, " calls"), row.wantQueued)
+	}
+}
+
+func TestEarlyResponseOpensNoGate(t *testing.T) {
+	l := newMeterLab()
+	search := Job{Class: labPoll.Class, Limit: math.Inf(1)}
+	first := l.start(search, 8)[2:3]
+	l.serveSlowPages(1)
+	l.endAfter(0, node.Completed, first)
+	l.start(search, 20)
+	l.wantQueued(t, "after a quick search", 20)
+}
+
+// crawl starts calls that slow the pages until their path is known to be work.
+func (l *meterLab) crawl(job Job) (requests []*Metered) {
+	requests = l.start(job, 8)
+	l.serveSlowPages(3)
+	return requests
+}
+
+func TestPollsTryBeforeWork(t *testing.T) {
+	l := newMeterLab()
+	requests := l.crawl(labCrawl)
+	l.start(labCrawl, 50)
+	polls := l.start(labPoll, 100)
+	l.endAfter(0, node.Completed, requests)
+	l.servePages(4)
+	l.endAfter(0, node.Completed, polls[:2]) // messages end them early
+	l.servePages(8)
+	l.wantQueued(t, "with only the crawler at its gate", 49)
+}
+
+// The page has passed the origin's queue before the requests of the trial reached it.
+func TestEarlierPageJudgesNoTrial(t *testing.T) {
+	l := newMeterLab()
+	l.start(labCrawl, 2)
+	l.closeGates()
+	l.start(labCrawl, 50)
+	l.wait(minGateStep)
+	pages := l.start(labPage, 2)
+	l.endAfter(100*time.Millisecond, node.Completed, pages[:1])
+	queued := l.polls.queued
+	pages[1].typical.logTime = 0 // so that it is timely after a whole period
+	l.endAfter(minGateStep, node.Completed, pages[1:])
+	l.wantQueued(t, "after an earlier page", queued)
+}
+
+func TestGateOpensAtAnOriginThatStaysSlow(t *testing.T) {
+	l := newMeterLab()
+	l.stall()
+	l.start(labPoll, 100)
+	l.serveSlowPages(40)
+	l.wantQueued(t, "beside pages that are slow by themselves", 0)
+}
+
+func TestTypicalTimesDoNotFollowAGate(t *testing.T) {
+	l := newMeterLab()
+	l.crawl(labCrawl)
+	l.start(labCrawl, 50)
+	page, _ := l.paths.find(&labPage)
+	before := page.seconds
+	l.serveSlowPages(100)
+	if page.seconds != before {
+		t.Errorf("the typical time has moved from %v s to %v s", before, page.seconds)
+	}
+}
+
+func TestCallsDoNotExcuseSlowPages(t *testing.T) {
+	l := newMeterLab()
+	search := Job{Class: labCrawl.Class, Limit: math.Inf(1)}
+	requests := l.start(search, 12) // they count as working requests
+	l.serveSlowPages(3)
+	if g := l.polls.find(search.Class); g.idle > 0 || !g.isWork {
+		t.Errorf("the gate is %+v, want work without idle places", *g)
+	}
+	requests[5].Rest(l.now)
+	l.endAfter(0, node.Completed, requests)
+	if l.polls.working != 0 {
+		t.Errorf("at the end, %d requests of the gates work", l.polls.working)
 	}
 }
 
