@@ -56,7 +56,7 @@ func (s *floodedSite) ServeHTTP(_ http.ResponseWriter, r *http.Request) {
 	case "/stuck":
 		<-r.Context().Done()
 		return
-	case "/search":
+	case "/search", "/filter":
 		work = s.search
 	}
 	s.mu.Lock()
@@ -151,11 +151,25 @@ func (s *floodedSite) arrive(f floodClient, burst int, rate float64) *crowdResul
 
 // startPolls starts n clients of long polls. A poll fails if it waits 20 s to reach the application.
 func (s *floodedSite) startPolls(n int, gap time.Duration) *crowdResults {
+	return s.keepPolling(n, gap, s.request)
+}
+
+// startPollsBehindNAT is startPolls with clients that share an address.
+func (s *floodedSite) startPollsBehindNAT(n int, gap time.Duration) *crowdResults {
+	router := s.network.Boot(netip.AddrFrom4([4]byte{101, 0, 0, 1}))
+	return s.keepPolling(n, gap, func(f floodClient) bool {
+		client := s.newClientOn(router)
+		defer client.CloseIdleConnections()
+		return s.send(client, f)
+	})
+}
+
+func (s *floodedSite) keepPolling(n int, gap time.Duration, send func(floodClient) bool) *crowdResults {
 	results := new(crowdResults)
 	for i := range n {
 		s.tasks.Go(func() {
 			for pause := time.Duration(i) * gap; pace.Sleep(s.ctx, pause); pause = 50 * time.Millisecond {
-				results.add(s.request(floodClient{"/poll?since=", "*/*", true, s.pollTime + 20*time.Second}))
+				results.add(send(floodClient{"/poll?since=", "*/*", true, s.pollTime + 20*time.Second}))
 			}
 		})
 	}
@@ -273,7 +287,7 @@ func TestLongPollsThatBeginInAnOverload(t *testing.T) {
 	})
 }
 
-// The crawler waits at a gate too, and makes pages late whenever that is widened.
+// The crawler waits at a gate too, and slows the pages whenever that is widened.
 //
 //ci:slow
 func TestLongPollsThatBeginBesideACrawlerOnAQuietPath(t *testing.T) {
@@ -285,8 +299,9 @@ func TestLongPollsThatBeginBesideACrawlerOnAQuietPath(t *testing.T) {
 		startPolls func(*floodedSite, int, time.Duration) *crowdResults
 		limits     []float64
 	}{
-		{"visitors", (*floodedSite).startPagesWithPolls, []float64{0.1, 0.01, 0.02, 0.01}},
-		{"strangers", (*floodedSite).startPolls, []float64{0.1, 0.2, 0.02, 0.05}},
+		{"visitors", (*floodedSite).startPagesWithPolls, []float64{0.03, 0.01, 0.01, 0.005}},
+		{"strangers", (*floodedSite).startPolls, []float64{0.03, 0.01, 0.01, 0.005}},
+		{"one address", (*floodedSite).startPollsBehindNAT, []float64{0.03, 0.01, 0.01, 0.005}},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			forFloodedSites(t, row.limits, drawPollTime, func(s *floodedSite, random *rand.Rand, visitors *crowdResults) []float64 {
@@ -297,6 +312,19 @@ func TestLongPollsThatBeginBesideACrawlerOnAQuietPath(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A crawler copies the headers of visitors, and later turns to a second path as well.
+//
+//ci:slow
+func TestCrawlerOnASecondQuietPathIsNoLongPoll(t *testing.T) {
+	forFloodedSites(t, []float64{0.1, 0.05}, nil, func(s *floodedSite, random *rand.Rand, visitors *crowdResults) []float64 {
+		rate := pickOne(random, 2.0, 4) * poolCores / s.search
+		s.arrive(floodClient{"/search?q=", "*/*", true, 30 * time.Second}, 0, rate)
+		time.Sleep(pickOne(random, 5*time.Second, 20*time.Second, time.Minute))
+		s.arrive(floodClient{"/filter?q=", "*/*", true, 30 * time.Second}, pickOne(random, 0, 30), 0.9*rate)
+		return append(measure(time.Minute, visitors), measure(time.Minute, visitors)...)
+	})
 }
 
 //ci:slow
