@@ -68,7 +68,10 @@ func (m *Meter) recordPageBesidePolls(r *Metered, result node.Result) {
 	}
 	others := max(float64(r.concurrency-r.gated), m.slots)
 	slowdown := math.Log(took.Seconds()*m.slots/others) - r.typical.logTime
-	if !p.isClosed && (r.isPage || r.typical == r.path) { // a call on a new path may be a poll itself
+	// One of a crowd of calls on a new path may be a poll itself. Lone calls on rare paths count,
+	// because some sites have no others.
+	isNewCrowd := !r.isPage && r.typical != r.path && r.path.inFlight >= 2
+	if !p.isClosed && !isNewCrowd {
 		m.weighPage(slowdown, others, r.typical.variance)
 	}
 	period := &p.period
