@@ -196,6 +196,22 @@ func (s *floodedSite) startPagesWithPolls(n int, gap time.Duration) *crowdResult
 	return results
 }
 
+// crawlFromKnownAddresses starts n clients that load scripts, and then keep searching.
+func (s *floodedSite) crawlFromKnownAddresses(n int) {
+	for i := range n {
+		s.tasks.Go(func() {
+			client := s.newStranger()
+			defer client.CloseIdleConnections()
+			for range 2 {
+				s.send(client, floodClient{"/app.js?v=", "*/*", true, floodVisitor.patience})
+			}
+			for pause := time.Duration(i) * 300 * time.Millisecond; pace.Sleep(s.ctx, pause); pause = 50 * time.Millisecond {
+				s.send(client, floodClient{"/search?q=", "*/*", true, 30 * time.Second})
+			}
+		})
+	}
+}
+
 func (r *crowdResults) add(ok bool) {
 	if ok {
 		r.served.Add(1)
@@ -324,6 +340,39 @@ func TestCrawlerOnASecondQuietPathIsNoLongPoll(t *testing.T) {
 		time.Sleep(pickOne(random, 5*time.Second, 20*time.Second, time.Minute))
 		s.arrive(floodClient{"/filter?q=", "*/*", true, 30 * time.Second}, pickOne(random, 0, 30), 0.9*rate)
 		return append(measure(time.Minute, visitors), measure(time.Minute, visitors)...)
+	})
+}
+
+// A crawler copies the headers of visitors, and its addresses come often enough to be known.
+//
+//ci:slow
+func TestCrawlerWithKnownAddressesIsNoLongPoll(t *testing.T) {
+	slowSearch := func(s *floodedSite, random *rand.Rand) { s.search = pickOne(random, 2.0, 3) }
+	t.Run("alone", func(t *testing.T) {
+		forFloodedSites(t, []float64{0.02}, slowSearch, func(s *floodedSite, _ *rand.Rand, visitors *crowdResults) []float64 {
+			s.crawlFromKnownAddresses(40)
+			time.Sleep(90 * time.Second)
+			return measure(time.Minute, visitors)
+		})
+	})
+	// The gates are closed already, so only a long stall shows this crawler.
+	t.Run("after another crawler", func(t *testing.T) {
+		forFloodedSites(t, []float64{0.1}, slowSearch, func(s *floodedSite, _ *rand.Rand, visitors *crowdResults) []float64 {
+			s.arrive(floodClient{"/filter?q=", "*/*", false, 30 * time.Second}, 0, 2*poolCores/s.search)
+			time.Sleep(30 * time.Second)
+			s.crawlFromKnownAddresses(40)
+			time.Sleep(2 * time.Minute)
+			return measure(time.Minute, visitors)
+		})
+	})
+	t.Run("beside polls", func(t *testing.T) {
+		forFloodedSites(t, []float64{0, 0.02, 0, 0}, slowSearch, func(s *floodedSite, _ *rand.Rand, visitors *crowdResults) []float64 {
+			polls := s.startPolls(30, 400*time.Millisecond)
+			time.Sleep(30 * time.Second)
+			s.crawlFromKnownAddresses(40)
+			failed := measure(90*time.Second, polls)
+			return append(failed, measure(time.Minute, visitors, polls, s.startPolls(30, 0))...)
+		})
 	})
 }
 

@@ -18,6 +18,8 @@
 //     TestSlowPagesCloseTheGates.
 //   - Trials at the gates (gate_trials.go): quadruple one path at a time; work adds half of the
 //     capacity. TestPollsTryBeforeWork, TestCrawlerOnASecondQuietPathIsNoLongPoll.
+//   - Visitors pass full gates (poll_gates.go): two polls per address, and none on a suspect path.
+//     TestVisitorsPollsPassAClosedGate, TestCrawlerWithKnownAddressesIsNoLongPoll.
 //   - Typical times rest while a gate has a queue (meter_response.go): the gates measure an origin's
 //     own slowdown instead. TestTypicalTimesDoNotFollowAGate, TestGateOpensAtAnOriginThatStaysSlow.
 //   - Waiting for orphans (orphans.go): ends with a response, or after two minutes.

@@ -28,6 +28,8 @@ const (
 	minPollTime = 5 * time.Second
 	// gateOpenDelay is how long gates stay closed after the last late page.
 	gateOpenDelay = 30 * time.Second
+	// longStall is the time without a timely page after which visitors no longer pass full gates.
+	longStall = 20 * time.Second
 	// idleHalfLife is how quickly late pages outdate what timely ones have shown.
 	idleHalfLife = 30 * time.Second
 	// A period lasts from minGateStep to maxGateStep, until its pages give a clear result. Without
@@ -50,6 +52,9 @@ func lateAfter(typical *pathTime) time.Duration {
 // awaitPage records the arrival of a request that needs a worker, and has a known time.
 func (p *pollGates) awaitPage(now time.Duration, typical *pathTime, isAlone bool) {
 	p.unanswered++
+	if p.unanswered == 2 {
+		p.stalledAt = now
+	}
 	if p.unanswered == 2 || isAlone {
 		p.dueAt = now + lateAfter(typical)
 	}
@@ -73,6 +78,9 @@ func (m *Meter) recordPageBesidePolls(r *Metered, result node.Result) {
 	isNewCrowd := !r.isPage && r.typical != r.path && r.path.inFlight >= 2
 	if !p.isClosed && !isNewCrowd {
 		m.weighPage(slowdown, others, r.typical.variance)
+	}
+	if p.isClosed && !isNewCrowd && slowdown > math.Log(clearSlowdown) {
+		p.findSuspect()
 	}
 	period := &p.period
 	period.slowdowns.add(slowdown, 1)
@@ -112,9 +120,35 @@ func (m *Meter) weighPage(slowdown, others, variance float64) {
 // closeGates limits each path to the requests that it has had beside timely pages.
 func (m *Meter) closeGates() {
 	p := &m.polls
+	if m.options.Protect {
+		p.findSuspect()
+	}
 	p.isClosed, p.lateAt = m.options.Protect, m.updatedAt
 	for i := range p.gates {
 		p.gates[i].trial = 0
+	}
+}
+
+// findSuspect marks the path that has probably slowed the pages, unless a suspect explains that
+// already. Of the paths with several new requests, it is the one that grew first, since polls may
+// begin while pages are turning slow. The verdict cannot wait for isWork: by then each of a
+// crawler's addresses has passed the gate.
+func (p *pollGates) findSuspect() {
+	const minRequests = 2
+	var first *pollGate
+	for i := range p.gates {
+		g := &p.gates[i]
+		hasGrown := g.mayWork() >= minRequests
+		isHarmless := g.idle >= minRequests && !hasGrown && g.queue.Len() == 0
+		if g.isSuspect && !isHarmless {
+			return
+		}
+		if hasGrown && (first == nil || g.grewAt < first.grewAt) {
+			first = g
+		}
+	}
+	if first != nil {
+		first.isSuspect = true
 	}
 }
 
@@ -232,7 +266,9 @@ func (m *Meter) reviewGates(dt float64) {
 		m.closeGates()
 		keep := math.Exp2(-dt / idleHalfLife.Seconds())
 		for i := range p.gates {
-			p.gates[i].idle *= keep
+			g := &p.gates[i]
+			g.idle *= keep
+			g.isSuspect = g.isSuspect || (now-p.stalledAt > longStall && p.isFull(g))
 		}
 	case !p.isClosed:
 	case p.queued == 0 && now-p.lateAt > gateOpenDelay:
@@ -249,7 +285,7 @@ func (m *Meter) openGates() {
 	p.isClosed, p.baseline = false, 0
 	for i := range p.gates {
 		g := &p.gates[i]
-		g.isWork, g.abandoned = false, 0
+		g.isWork, g.isSuspect, g.abandoned = false, false, 0
 		m.admitAtGate(g)
 	}
 }

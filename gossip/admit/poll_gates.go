@@ -14,7 +14,8 @@ import (
 // take a page's place. gate_trials.go decides when the gates close and widen.
 //
 // Even a brief wait is a long one for a new page's first poll. So each known visitor may have a few
-// polls beyond the gates.
+// polls beyond the gates. A crawler may have many known addresses, so that does not hold on a
+// suspect path: one that has probably slowed the pages, or whose gate was full during a long stall.
 
 // maxVisitorPolls is how many requests of one address may pass full gates.
 const maxVisitorPolls = 2
@@ -28,7 +29,10 @@ type pollGate struct {
 	idle      float64 // how many have been open beside timely pages
 	trial     float64 // how many more may be open in this period
 	isWork    bool    // its requests have slowed the pages, since the gates closed
-	queue     *FairQueue[waiter]
+	isSuspect bool    // visitors must wait too, until the gates open
+
+	grewAt time.Duration // when the first of the requests that may be work arrived
+	queue  *FairQueue[waiter]
 }
 
 // pollGates has the gates of an origin. Polls on further paths pass.
@@ -41,7 +45,8 @@ type pollGates struct {
 	visitors map[uint64]int // the requests beyond the gates, by Job.Visitor
 
 	unanswered int           // pages since the last one that ended in time
-	dueAt      time.Duration // when the second of them is late
+	stalledAt  time.Duration // when the second of them arrived
+	dueAt      time.Duration // when it is late
 	lateAt     time.Duration // when the gates last had a reason to close
 	workedAt   time.Duration // when a request that had waited last ended too soon for a poll
 	evidence   float64       // the log-likelihood ratio of slow pages to timely ones, see weighPage
@@ -71,11 +76,11 @@ func (p *pollGates) find(class uint64) (unused *pollGate) {
 
 // holdsBack reports whether the job must wait at a gate, whatever its path looks like by now.
 // Otherwise one early response would let the whole crawl reach the origin. A visitor would pass a
-// full gate, so its job is left to the limit until others wait.
+// full gate that is not suspect, so its job is left to the limit until others wait.
 func (p *pollGates) holdsBack(job *Job) bool {
 	for i := 0; p.isClosed && i < len(p.gates); i++ {
 		if g := &p.gates[i]; g.class == job.Class {
-			return g.queue.Len() > 0 || (job.Visitor == 0 && p.isFull(g))
+			return g.queue.Len() > 0 || ((job.Visitor == 0 || g.isSuspect) && p.isFull(g))
 		}
 	}
 	return false
@@ -92,7 +97,7 @@ func (m *Meter) enterGate(r *Metered, job *Job) {
 	isShort := r.typical != nil && r.typical.seconds > 0 && r.typical.seconds < minPollTime.Seconds()
 	switch {
 	case !p.isFull(g):
-	case !isShort && p.admitVisitor(job.Visitor):
+	case !isShort && !g.isSuspect && p.admitVisitor(job.Visitor):
 		r.gate, r.visitor = nil, job.Visitor
 		return
 	default:
@@ -102,6 +107,9 @@ func (m *Meter) enterGate(r *Metered, job *Job) {
 		r.entry = g.queue.Add(m.createdAt.Add(m.updatedAt), waiter{}, QueueGroups{})
 		p.queued++
 		return
+	}
+	if g.mayWork() == 0 {
+		g.grewAt = m.updatedAt
 	}
 	g.open++
 	p.open++

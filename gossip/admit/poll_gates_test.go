@@ -126,6 +126,41 @@ func TestVisitorsPollsPassAClosedGate(t *testing.T) {
 	}
 }
 
+// startVisitors starts the job once for each of count known addresses.
+func (l *meterLab) startVisitors(job Job, count int) {
+	for range count {
+		job.Visitor = uint64(l.inFlight + 1)
+		l.start(job, 1)
+	}
+}
+
+func TestVisitorsWaitOnThePathThatSlowedThePages(t *testing.T) {
+	l := newMeterLab()
+	l.start(labCrawl, 4)
+	l.wait(100 * time.Millisecond)
+	l.start(labPoll, 30)
+	l.stall()
+	l.startVisitors(labPoll, 40)
+	l.wantQueued(t, "with visitors on the later path", 0)
+	l.startVisitors(labCrawl, 40)
+	l.wantQueued(t, "with visitors on the earlier path", 40)
+	l.openGates()
+	if l.polls.find(labCrawl.Class).isSuspect {
+		t.Error("the path is still suspect after the gates have opened")
+	}
+}
+
+func TestVisitorsWaitInALongStall(t *testing.T) {
+	l := newMeterLab()
+	l.start(labPage, 2)
+	l.wait(3 * time.Second)
+	l.startVisitors(labCrawl, 10)
+	l.wantQueued(t, "in a short stall", 0)
+	l.wait(longStall)
+	l.startVisitors(labCrawl, 10)
+	l.wantQueued(t, "in a long stall", 10)
+}
+
 func TestQueuedRequestsThatBecomePollsWaitAtTheirGate(t *testing.T) {
 	l := newMeterLab()
 	search := Job{Class: labPoll.Class, Limit: math.Inf(1)}
