@@ -74,10 +74,10 @@ func (m *Meter) recordPageBesidePolls(r *Metered, result node.Result) {
 	others := max(float64(r.concurrency-r.gated), m.slots)
 	slowdown := math.Log(took.Seconds()*m.slots/others) - r.typical.logTime
 	// One of a crowd of calls on a new path may be a poll itself. Lone calls on rare paths count,
-	// because some sites have no others.
-	isNewCrowd := !r.isPage && r.typical != r.path && r.path.inFlight >= 2
+	// because some sites have no others. So does a crowd's first call, the earliest sign of a crawler.
+	isNewCrowd := !r.isPage && !r.isSolo && r.typical != r.path && r.path.inFlight >= 2
 	if !p.isClosed && !isNewCrowd {
-		m.weighPage(slowdown, others, r.typical.variance)
+		m.weighPage(slowdown, r.typical.variance)
 	}
 	if p.isClosed && !isNewCrowd && slowdown > math.Log(clearSlowdown) {
 		p.findSuspect()
@@ -95,24 +95,18 @@ func (m *Meter) recordPageBesidePolls(r *Metered, result node.Result) {
 	}
 }
 
-// weighPage closes the gates if pages turn as slow as they would if the new requests were work. By
-// the time that they are late, a crawler has left the origin more work than it can do while a poll's
-// client waits. The more a page's times usually vary, the more slow pages it takes.
-func (m *Meter) weighPage(slowdown, others, variance float64) {
+// weighPage closes the gates if pages turn clearly slow beside many new requests. By the time that
+// they are late, a crawler has left the origin more work than it can do while a poll's client
+// waits. The more a page's times usually vary, the more slow pages it takes.
+func (m *Meter) weighPage(slowdown, variance float64) {
 	const minVariance, minEvidence = 0.05, 6
-	p := &m.polls
-	if p.evidence == 0 && slowdown <= math.Log(timelySlowdown) {
-		return
-	}
-	all, _ := p.mayWork()
-	if all < m.slots {
-		p.evidence = 0
-		return
-	}
-	ifWork := math.Log(max(1+all/others, clearSlowdown))
+	p, ifWork := &m.polls, math.Log(clearSlowdown)
 	p.evidence = max(p.evidence+ifWork*(slowdown-ifWork/2)/max(variance, minVariance), 0)
-	if p.evidence >= minEvidence {
-		p.evidence = 0
+	if p.evidence < minEvidence {
+		return
+	}
+	p.evidence = 0
+	if all, _ := p.mayWork(); all >= m.slots {
 		m.closeGates()
 	}
 }
