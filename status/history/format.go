@@ -162,7 +162,8 @@ func (d *decoder) readEntries(r *Record, names map[string]string) {
 		site, t = Site{}, node.PageTally{}
 		d.readTexts(texts)
 		for i := range d.count() {
-			if n := d.number(); i < len(fields) {
+			n := d.number()
+			if i < len(fields) {
 				*fields[i] = n
 			}
 		}
