@@ -71,7 +71,7 @@ func appendPastRows(rows []Row, name string, h history.Host, farm string) []Row 
 	} else if p.Condition == Lost && !row.Physical {
 		row.State = Stale
 	}
-	for _, row.Farm = range strings.Split(h.Farms, "\n") {
+	for row.Farm = range strings.SplitSeq(h.Farms, "\n") {
 		if row.Farm == "" || isSelected(row.Farm, farm) {
 			rows = append(rows, row)
 			row.Rate, row.Busy = 0, nil
