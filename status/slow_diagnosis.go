@@ -83,10 +83,12 @@ func (e *slowEvidence) add(cs *clusterStatus, f *farmStatus, p *farmSpeed, secon
 			e.releases = append(e.releases, r)
 		}
 	}
-	// An avoided member serves next to nothing, unless the others are avoided too.
-	isPreferred := func(m *memberStatus) bool { return m.canServe() && !m.member.Other.Avoided }
+	// A member's job that began while pages were still quick is no news.
+	isNews := func(m *memberStatus) bool {
+		return m != nil && m.member.Node != nil && e.timelyAt.Sub(cs.history.hosts[m.member.Node.ID].otherWorkAt) < errorGap
+	}
 	for _, w := range cs.listOtherWork() {
-		if m := f.findMember(w.host); w.isWatchOnly || (m != nil && (isPreferred(m) || !slices.ContainsFunc(f.members, isPreferred))) {
+		if w.isWatchOnly || isNews(f.findMember(w.host)) {
 			e.work[w] += seconds
 		}
 	}

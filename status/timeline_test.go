@@ -24,6 +24,7 @@ func newSlowNight() *status.SimCluster {
 	s := status.NewSimCluster(3).SetPages(60, 0, 0)
 	db := s.AddNode("db1")
 	db.AnnounceOnly, db.Stats.Use = true, node.HostUse{Cores: 4}
+	s.Node("www3").Stats.Use = node.HostUse{Cores: 4, CPU: 1, Unit: "reindex.service"} // it is no news
 	s.Advance(180).SetPages(60, 60, 5*time.Second)
 	db.Stats.Use, db.Stats.CPUIdle = node.HostUse{Cores: 4, CPU: 1, Unit: "backup.service"}, 0
 	s.Advance(120).SetPages(60, 0, 0)
@@ -54,7 +55,7 @@ func TestMomentShowsTheMapAsItWas(t *testing.T) {
 	during := getPage(s, at(2*time.Minute))
 	status.WantTexts(t, "the map of the spell", during, "The map as it was: 21:37:40 to 21:37:50.", "A page took 5.0 s.",
 		"Hosts that serve no site", "Busy with other work: backup.service takes its CPUs.", "requests use 25%", `<rect class="chosen"`)
-	wantNoTexts(t, "the map before it", getPage(s, at(5*time.Minute)), "takes its CPUs", "5.0 s.")
+	wantNoTexts(t, "the map before it", getPage(s, at(5*time.Minute)), "backup.service takes", "5.0 s.")
 	status.WantTexts(t, "the map of a gap", getPage(s, at(time.Hour)), "lb has no record of this time.")
 	wantNoTexts(t, "the page for an invalid time", getPage(s, "?when=-1&period=1y"), "as it was:", "1y")
 }

@@ -31,7 +31,7 @@ type series struct {
 }
 
 var (
-	minuteFiles = series{"2006-01-02.minutes", 0, 15}
+	minuteFiles = series{"2006-01-02.minutes", 0, int(MinuteRetention/day) + 1}
 	hourFiles   = series{"2006-01.hours", 1, 13}
 )
 
