@@ -11,6 +11,8 @@ const (
 	// others outnumber twice the slow ones by minTimelyLead. Both must take minLeadTime.
 	minSlowLead, minTimelyLead = 5, 3
 	minLeadTime                = 10 * time.Second
+	// minQuickSlowLead applies to quick pages, whose cache misses can reach minSlowLead by chance.
+	minQuickSlowLead = 10
 	// speedMemory is how long a judgement lasts without a page.
 	speedMemory = 15 * time.Minute
 )
@@ -46,7 +48,7 @@ type pageSpeed struct {
 }
 
 // add adds the pages of a sample.
-func (s *pageSpeed) add(t node.PageTally, now time.Time) {
+func (s *pageSpeed) add(t node.PageTally, areQuick bool, now time.Time) {
 	if t.Compared == 0 {
 		return
 	}
@@ -65,7 +67,7 @@ func (s *pageSpeed) add(t node.PageTally, now time.Time) {
 	}
 	took, _ := t.SlowTime()
 	s.onset.add(2*slow-compared, now.Add(-took), now)
-	s.isSlow = s.onset.reaches(minSlowLead)
+	s.isSlow = s.onset.reaches(minQuickSlowLead) || (!areQuick && s.onset.reaches(minSlowLead))
 	if s.onset.sum == 0 {
 		s.pages, s.timelyAt = node.PageTally{}, now
 	}

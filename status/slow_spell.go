@@ -98,7 +98,7 @@ func (p *farmSpeed) add(source node.PageSource, t node.PageTally, now time.Time)
 		return
 	}
 	p.speeds[source] = cmp.Or(p.speeds[source], new(pageSpeed))
-	p.speeds[source].add(t, now)
+	p.speeds[source].add(t, source.IsQuick, now)
 	if !source.IsMember {
 		p.compared += float64(t.Compared)
 		p.slow += float64(t.Slow)
