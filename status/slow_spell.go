@@ -41,7 +41,7 @@ type farmSpeed struct {
 
 // slowSpell is a time in which any site or member of a farm is slow.
 type slowSpell struct {
-	since, until time.Time      // the latter is that of the last slow page
+	since, until time.Time      // until is the time of the last slow page
 	sites        []string       // that are or were slow
 	members      []string       // that are slow now
 	pages        node.PageTally // of the sites or, if those are not slow, of the members

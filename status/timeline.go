@@ -32,7 +32,7 @@ type Timeline struct {
 
 // SiteTotal counts the pages of a site in the whole period.
 type SiteTotal struct {
-	Name   string  `json:"name"` // or that of the farm, if it has no site
+	Name   string  `json:"name"` // the farm's name, if it has no site
 	Farm   string  `json:"farm"`
 	Pages  uint64  `json:"pages"`
 	Failed uint64  `json:"failed"`

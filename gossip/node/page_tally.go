@@ -102,7 +102,7 @@ const MaxPageSource = 128
 // stopped growing, and the next page then begins another series.
 type PageCount struct {
 	PageSource
-	Series uint32 `json:"Series"` // differs from that of the previous total
+	Series uint32 `json:"Series"` // changes whenever the total starts again
 	IsNew  bool   `json:"IsNew"`  // the series has begun within the last few beats
 	PageTally
 }

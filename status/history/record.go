@@ -29,7 +29,7 @@ type Site struct{ Farm, Name string }
 // Farm holds the requests to a farm.
 type Farm struct {
 	Requests float64
-	// Demand is that of the whole period. In the record of an hour, it is that of the busiest ten
+	// Demand covers the whole period. In the record of an hour, it covers only the busiest ten
 	// minutes that end in it, and PeakEnd is the number of minutes until then.
 	Demand  Demand
 	PeakEnd float64
@@ -85,7 +85,7 @@ type Host struct {
 	Measured          float64 // the seconds over which the next fields are summed
 	CPU, Load, Memory float64
 	Other             float64 // the share that other work takes
-	Work              Work    // that of the part with the most other work
+	Work              Work    // from the part with the most other work
 	Disk              float64 // the highest share in use on any disk; not a sum
 	DiskPath          string
 
