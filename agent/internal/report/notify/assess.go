@@ -48,9 +48,11 @@ type assessment struct {
 	alerts []alert
 	// covered has further keys that a message about the alerts makes unnecessary.
 	covered []key
-	causes  []status.Cause // those with an alert, worst first
-	lost    []string       // names of members
-	sites   []string       // the labels of those that fail
+	// forecasts has the keys of the alerts about disks that may fill.
+	forecasts []key
+	causes    []status.Cause // those with an alert, worst first
+	lost      []string       // names of members
+	sites     []string       // the labels of those that fail
 }
 
 // assess returns the problems that the operator should hear of. away names the nodes that an
@@ -108,6 +110,9 @@ func (a *assessment) addCause(c status.Cause, v *status.View) {
 	if isCritical && c.Finding != "" {
 		next.key, next.ending = subjectKey(c.Alert+" critical", c.Subject), "this has ended: "+c.Text
 		a.cover(subjectKey(c.Alert, c.Subject))
+	}
+	if c.Finding == finding.Disk.Name && !isCritical {
+		a.forecasts = append(a.forecasts, next.key)
 	}
 	a.add(next)
 	if c.LaterPage != "" {

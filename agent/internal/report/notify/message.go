@@ -160,22 +160,25 @@ func (a assessment) describeEnding(v *status.View, k key, ending string) Message
 			ending = describeUnconfirmed(v, f)
 		}
 	}
-	m := Message{Title: v.Cluster + ": " + ending + ", but other problems remain"}
-	for _, c := range a.causes[:min(len(a.causes), maxOpenNames)] {
-		m.Body += "- Still open: " + human.Truncate(c.Text, maxLineBytes) + "\n"
-	}
-	m.Body += signature(v)
-	return m
+	return Message{Title: v.Cluster + ": " + ending + ", but other problems remain", Body: a.listOpen() + signature(v)}
 }
 
-// describeRecovery returns the message for a healthy cluster. lost names the members that were lost
+// listOpen returns a line for each of the first problems.
+func (a assessment) listOpen() (lines string) {
+	for _, c := range a.causes[:min(len(a.causes), maxOpenNames)] {
+		lines += "- Still open: " + human.Truncate(c.Text, maxLineBytes) + "\n"
+	}
+	return lines
+}
+
+// describeRecovery returns the message for the end of an incident. lost names the members lost
 // during the incident. The status drops such a member after an hour, even if it has not returned.
 // sites names the sites that have failed.
-func describeRecovery(v *status.View, lost, sites []string) Message {
+func (a assessment) describeRecovery(v *status.View, lost, sites []string) Message {
 	gone := slices.DeleteFunc(slices.Clone(lost), func(name string) bool {
 		return slices.ContainsFunc(v.Rows, func(r status.Row) bool { return r.Name == name })
 	})
-	m := Message{Title: v.Cluster + " has recovered", Body: "The cluster is healthy again.\n" + signature(v)}
+	m := Message{Title: v.Cluster + " has recovered", Body: cmp.Or(a.listOpen(), "The cluster is healthy again.\n") + signature(v)}
 	if len(sites) == 1 && !strings.Contains(sites[0], ",") {
 		m.Title = sites[0] + " has recovered"
 	} else if len(sites) > 0 {
@@ -184,8 +187,8 @@ func describeRecovery(v *status.View, lost, sites []string) Message {
 	if len(gone) > 0 {
 		names := human.ListClauses(gone)
 		m.Title = fmt.Sprintf("%s continues without %s", v.Cluster, names)
-		m.Body = fmt.Sprintf("The status no longer lists %s, which did not return. The rest of the cluster is healthy.\n%s",
-			names, signature(v))
+		m.Body = fmt.Sprintf("The status no longer lists %s, which did not return.\n%s%s",
+			names, cmp.Or(a.listOpen(), "The rest of the cluster is healthy.\n"), signature(v))
 	}
 	if all := listUnconfirmed(v); len(all) > 0 {
 		m = Message{

@@ -77,7 +77,8 @@ type Notifier struct {
 	intent      intent
 	dueFrom     time.Time // zero while no message is due
 	waitingFrom time.Time
-	troubledAt  time.Time // any agent last saw a problem
+	troubledAt  time.Time // any agent last saw a problem, apart from a reported forecast
+	openAt      time.Time // the last tick during an incident
 	retryAt     time.Time
 	retryDelay  time.Duration
 
@@ -87,7 +88,6 @@ type Notifier struct {
 	isUnsaved   bool
 	seenAt      map[key]time.Time // by any agent, for the keys in record
 	adoptedAt   time.Time         // of record
-	recoveredAt time.Time
 	repeatUntil time.Time
 	peers       map[node.ID]peerNote
 	failure     *DeliveryError
@@ -158,9 +158,6 @@ func (n *Notifier) Receive(from node.ID, b []byte, now time.Time) error {
 
 // adopt makes r the current record. n.mu must be held.
 func (n *Notifier) adopt(r record, now time.Time) {
-	if len(r.Reported) == 0 && len(n.record.Reported) > 0 {
-		n.recoveredAt = now
-	}
 	n.record = r
 	n.isUnsaved = true
 	n.repeatUntil = now.Add(repeatTime)
@@ -245,7 +242,7 @@ func (n *Notifier) trackRedFarms(view *status.View, now time.Time) {
 // of an outage, the status also suspects the other sites of the farm. n.mu must be held.
 func (n *Notifier) trackSites(isDue bool, now time.Time) {
 	isJustSent, hasMissedIt := now.Sub(n.adoptedAt) <= maxGap, len(n.sites) == 0
-	isReported := len(n.record.Reported) > 0 && (isJustSent || hasMissedIt)
+	isReported := n.isOpen() && (isJustSent || hasMissedIt)
 	if !isDue && !isReported {
 		return
 	}
@@ -273,9 +270,13 @@ func (n *Notifier) trackPeers(current []key, now time.Time) {
 	for _, p := range n.peers {
 		all = append(all, p.current...)
 	}
-	if len(all) > 0 {
+	if n.isOpen() {
+		n.openAt = now
+	}
+	isTrouble := func(k key) bool { return !slices.Contains(n.assessment.forecasts, k) || !n.isReported(k, now) }
+	if slices.ContainsFunc(all, isTrouble) {
 		n.troubledAt = now
-	} else if len(n.record.Reported) == 0 {
+	} else if !n.isOpen() {
 		n.lost, n.sites = nil, nil
 		n.retryDelay = 0
 		clear(n.endings)
@@ -288,16 +289,25 @@ func (n *Notifier) trackPeers(current []key, now time.Time) {
 	}
 }
 
+// isOpen reports whether a message about a recovery is outstanding. A disk may stay nearly full for
+// weeks, which must not prolong the incidents in that time. n.mu must be held.
+func (n *Notifier) isOpen() bool {
+	return slices.ContainsFunc(n.record.Reported, func(k key) bool {
+		return !slices.Contains(n.assessment.forecasts, k) && !slices.Contains(formatKeys(n.record.Sequence), k)
+	})
+}
+
 // isReported reports whether the operator knows of a problem. n.mu must be held.
 func (n *Notifier) isReported(k key, now time.Time) bool { return now.Sub(n.seenAt[k]) < keyMemory }
 
 // findDueMessage returns the message to send, and the record after it. The message is empty while
 // its problem pauses. n.mu must be held.
 func (n *Notifier) findDueMessage(view *status.View, now time.Time) (_ Message, next record, isDue bool) {
-	isOpen := len(n.record.Reported) > 0
+	isOpen := n.isOpen()
 	next.Flaps = min(n.record.Flaps, maxFlaps)
 	if isOpen && now.Sub(n.troubledAt) >= minRecovery<<next.Flaps {
-		return describeRecovery(view, n.lost, n.sites), next, true
+		next.Reported = slices.Clone(n.assessment.forecasts)
+		return n.assessment.describeRecovery(view, n.lost, n.sites), next, true
 	}
 	for _, k := range n.record.Reported {
 		if n.isReported(k, now) && !slices.Contains(formatKeys(n.record.Sequence), k) {
@@ -316,7 +326,7 @@ func (n *Notifier) findDueMessage(view *status.View, now time.Time) (_ Message, 
 	case !isTrue:
 		return Message{}, record{}, true
 	case isOpen:
-	case now.Sub(n.recoveredAt) < flapWindow:
+	case now.Sub(n.openAt) < flapWindow:
 		next.Flaps = min(next.Flaps+1, maxFlaps)
 	default:
 		next.Flaps = 0
@@ -340,7 +350,7 @@ func (n *Notifier) findDueMessage(view *status.View, now time.Time) (_ Message, 
 // findEnding is findDueMessage for an outage that has ended while another problem is open. next has
 // the keys that are still reported.
 func (n *Notifier) findEnding(view *status.View, next record, now time.Time) (Message, record, bool) {
-	isOpen := func(o alert) bool { return n.isReported(o.key, now) }
+	isOpen := func(o alert) bool { return n.isReported(o.key, now) && !slices.Contains(n.assessment.forecasts, o.key) }
 	if !slices.ContainsFunc(n.assessment.alerts, isOpen) { // the recovery, or a peer, will report it
 		return Message{}, record{}, false
 	}

@@ -153,6 +153,24 @@ func TestIncident(t *testing.T) {
 	})
 }
 
+func TestStandingDiskWarningProlongsNoIncident(t *testing.T) {
+	disk := status.Cause{Level: finding.LevelLook, Text: "disk", Finding: finding.Disk.Name, Alert: finding.Disk.Name}
+	runGroup(t, 3, func(g *group) {
+		g.set(3, disk)
+		g.want(2*time.Hour, "web: disk")
+		for _, c := range []status.Cause{brokenPage, errorsCause} {
+			g.set(3, c, disk)
+			g.want(90*time.Second, "web: "+c.Text)
+			g.set(3, disk)
+			g.want(90*time.Second, "web has recovered")
+			g.want(2 * time.Hour)
+		}
+		g.set(3)
+		g.want(maxGap)
+		g.want(2*time.Hour, "web has recovered")
+	})
+}
+
 // An outage may return as mere errors, just when the message about its end is due.
 func TestOutageDoesNotEndWhileNewErrorsBegin(t *testing.T) {
 	runGroup(t, 3, func(g *group) {
@@ -190,7 +208,7 @@ func TestRecoveryNamesEachSiteOnce(t *testing.T) {
 	}
 	sites := slices.Compact(slices.Sorted(slices.Values(assess(v, nil).sites)))
 	const want = "Each site has recovered: a.test; b.test; c.test"
-	if got := describeRecovery(v, nil, sites).Title; got != want {
+	if got := (assessment{}).describeRecovery(v, nil, sites).Title; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
