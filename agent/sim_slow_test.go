@@ -28,6 +28,8 @@ type timedSite struct {
 	database *simHost
 	rate     atomic.Int64    // of visits per minute
 	delays   []*atomic.Int64 // that each host adds to a page
+
+	checkoutDelay atomic.Int64
 }
 
 const usualPageTime = 150 * time.Millisecond
@@ -47,6 +49,8 @@ func (c *simCluster) startTimedSite(hosts int, visitsPerMinute int64) *timedSite
 				return 0
 			case r.URL.Path == "/mostly-cached":
 				took = 600 * time.Millisecond
+			case r.URL.Path == "/checkout":
+				took += time.Duration(s.checkoutDelay.Load())
 			case strings.HasPrefix(r.URL.Path, "/export/"):
 				took = 6 * time.Second
 			}
@@ -223,6 +227,30 @@ func TestSimulatedSlowSpellOfASecondSendsNoMessage(t *testing.T) {
 		s.wantMessages(10 * time.Minute)
 		if spells := s.listSpells(s.members[0]); len(spells) != 1 {
 			t.Errorf("beside a cached page, the history has the spells %+v", spells)
+		}
+	})
+}
+
+//ci:slow
+func TestSimulatedSlowCheckoutIsASpell(t *testing.T) {
+	lab.Long(t)
+	t.Parallel()
+	simulate(t, 1, func(c *simCluster) {
+		s := c.startTimedSite(2, 240)
+		s.startVisits(func() time.Duration { return time.Second }, func() string { return "/checkout" })
+		s.wantMessages(3 * time.Minute)
+		s.checkoutDelay.Store(int64(3 * time.Second))
+		s.wantMessages(time.Minute)
+		if v := s.members[0].agent.View().Verdict; v.Level != finding.LevelLook {
+			t.Errorf("the status is %+v", v)
+		}
+		s.wantMessages(6*time.Minute, "is slow")
+		s.restartAll()
+		s.wantMessages(3 * time.Minute)
+		s.checkoutDelay.Store(0)
+		s.wantMessages(3*time.Minute, "has recovered")
+		if spells := s.listSpells(s.database); len(spells) != 1 || !strings.HasPrefix(spells[0].Text, "Some pages") {
+			t.Errorf("the history has the spells %+v", spells)
 		}
 	})
 }

@@ -1,6 +1,7 @@
 package status
 
 import (
+	"math"
 	"time"
 
 	"backhand/gossip/node"
@@ -11,10 +12,20 @@ const (
 	// others outnumber twice the slow ones by minTimelyLead. Both must take minLeadTime.
 	minSlowLead, minTimelyLead = 5, 3
 	minLeadTime                = 10 * time.Second
-	// minQuickSlowLead applies to quick pages, whose cache misses can reach minSlowLead by chance.
-	minQuickSlowLead = 10
+	// Where erraticShare of the pages are slow anyway, as cache misses are, they can reach
+	// minSlowLead by chance, and need twice that.
+	erraticShare = 0.05
+
+	// A minority is slow once it has minorityExcess more pages that take minorityWait than
+	// erraticShare and twice their usual share allow. That must take minorityTime, and needs
+	// minUsualPages from before.
+	minorityExcess, minUsualPages = 20, 100
+	minorityWait, minorityTime    = time.Second, 30 * time.Second
+
 	// speedMemory is how long a judgement lasts without a page.
 	speedMemory = 15 * time.Minute
+	// usualShareMemory is the time constant of the usual share of slow pages.
+	usualShareMemory = time.Hour
 )
 
 // lead is a sum of evidence that never falls below zero (CUSUM). It needs no window, and so works
@@ -35,9 +46,11 @@ func (l *lead) add(gain float64, from, until time.Time) {
 	l.sum = max(l.sum+gain, 0)
 }
 
-func (l *lead) reaches(sum float64) bool { return l.sum >= sum && l.last.Sub(l.first) >= minLeadTime }
+func (l *lead) reaches(sum float64, d time.Duration) bool {
+	return l.sum >= sum && l.last.Sub(l.first) >= d
+}
 
-// pageSpeed judges whether most pages of a site, or of a member, are slower than usual.
+// pageSpeed judges whether the pages of a site, a member or a farm are slower than usual.
 type pageSpeed struct {
 	isSlow          bool
 	onset, recovery lead
@@ -45,10 +58,47 @@ type pageSpeed struct {
 
 	comparedAt, slowAt time.Time // the last samples with such pages
 	timelyAt           time.Time // the last one with mostly timely pages, and no onset
+
+	usual UsualPages // before the onset
 }
 
-// add adds the pages of a sample.
-func (s *pageSpeed) add(t node.PageTally, areQuick bool, now time.Time) {
+// UsualPages counts the recent pages outside slow spells. The counts fade with time.
+type UsualPages struct {
+	Compared float64 `json:"compared"`
+	Slow     float64 `json:"slow"`
+}
+
+func (u UsualPages) slowShare() float64 { return FiniteOrZero(u.Slow / u.Compared) }
+
+// slownessRule says when pages count as slow.
+type slownessRule struct {
+	share  float64       // of slow pages that is still no evidence
+	excess float64       // how many slow pages beyond that share begin a spell
+	lasts  time.Duration // at least
+}
+
+// add adds the pages of a sample, and judges whether most are slow.
+func (s *pageSpeed) add(t node.PageTally, now time.Time) {
+	rule := slownessRule{0.5, minSlowLead / 2.0, minLeadTime}
+	if s.usual.slowShare() >= erraticShare {
+		rule.excess *= 2
+	}
+	s.judge(t, rule, now)
+}
+
+// addToMinority is like add, but judges whether far more pages are slow than usual.
+func (s *pageSpeed) addToMinority(t node.PageTally, now time.Time) {
+	if took, _ := t.SlowTime(); took < minorityWait {
+		t.Slow, t.SlowLevels, t.UsualLevels = 0, 0, 0
+	}
+	rule := slownessRule{min(erraticShare+2*s.usual.slowShare(), 1), minorityExcess, minorityTime}
+	if s.usual.Compared < minUsualPages && !s.isSlow {
+		rule.share = 1
+	}
+	s.judge(t, rule, now)
+}
+
+func (s *pageSpeed) judge(t node.PageTally, rule slownessRule, now time.Time) {
 	if t.Compared == 0 {
 		return
 	}
@@ -57,20 +107,27 @@ func (s *pageSpeed) add(t node.PageTally, areQuick bool, now time.Time) {
 		s.slowAt = now
 	}
 	s.pages.Add(t)
-	compared, slow := float64(t.Compared), float64(t.Slow)
+	allowed, slow := rule.share*float64(t.Compared), float64(t.Slow)
 	if s.isSlow {
-		s.recovery.add(compared-3*slow, now, now)
-		if s.recovery.reaches(minTimelyLead) {
-			*s = pageSpeed{comparedAt: now, slowAt: s.recovery.first, timelyAt: now}
+		s.recovery.add(allowed-1.5*slow, now, now)
+		if s.recovery.reaches(rule.excess*minTimelyLead/minSlowLead, rule.lasts) {
+			*s = pageSpeed{comparedAt: now, slowAt: s.recovery.first, timelyAt: now, usual: s.usual}
 		}
 		return
 	}
 	took, _ := t.SlowTime()
-	s.onset.add(2*slow-compared, now.Add(-took), now)
-	s.isSlow = s.onset.reaches(minQuickSlowLead) || (!areQuick && s.onset.reaches(minSlowLead))
+	s.onset.add(slow-allowed, now.Add(-took), now)
+	s.isSlow = s.onset.reaches(rule.excess, rule.lasts)
 	if s.onset.sum == 0 {
+		keep := math.Exp(-max(now.Sub(s.timelyAt), 0).Seconds() / usualShareMemory.Seconds())
+		s.usual = UsualPages{keep*s.usual.Compared + float64(s.pages.Compared), keep*s.usual.Slow + float64(s.pages.Slow)}
 		s.pages, s.timelyAt = node.PageTally{}, now
 	}
+}
+
+// reset forgets an onset or a spell.
+func (s *pageSpeed) reset() {
+	*s = pageSpeed{comparedAt: s.comparedAt, timelyAt: s.timelyAt, usual: s.usual}
 }
 
 // lastSlowTime returns the time until which the pages are known to have been slow.

@@ -16,7 +16,8 @@ type SavedSpell struct {
 	Farm     string            `json:"farm"`
 	Since    time.Time         `json:"since"`
 	Until    time.Time         `json:"until"`
-	Sources  []node.PageSource `json:"sources"`
+	Sources  []node.PageSource `json:"sources"` // none if a minority is slow
+	Usual    UsualPages        `json:"usual"`
 	Pages    node.PageTally    `json:"pages"`
 	IsUrgent bool              `json:"urgent,omitempty"`
 
@@ -38,7 +39,8 @@ func (h *History) SaveSpells() (all []SavedSpell) {
 		}
 		d, now := s.evidence.leading, time.Now()
 		saved := SavedSpell{
-			Farm: farm, Since: toWallClock(s.since, now), Until: toWallClock(s.until, now), Pages: s.pages, IsUrgent: s.isUrgent,
+			Farm: farm, Since: toWallClock(s.since, now), Until: toWallClock(s.until, now),
+			Pages: s.pages, Usual: p.minority.usual, IsUrgent: s.isUrgent,
 			Diagnosis: d.code, Explanation: d.explanation, Remedy: d.remedy, Account: s.evidence.describe(), Hosts: d.hosts,
 		}
 		for source, speed := range p.speeds {
@@ -62,10 +64,13 @@ func (h *History) ResumeSpells(all []SavedSpell, now time.Time) {
 			continue
 		}
 		p := &farmSpeed{speeds: map[node.PageSource]*pageSpeed{}}
+		slow := pageSpeed{isSlow: true, onset: lead{first: saved.Since}, pages: saved.Pages, comparedAt: now, slowAt: saved.Until}
 		for _, source := range saved.Sources {
 			source.Name = human.Printable(source.Name)
-			p.speeds[source] = &pageSpeed{isSlow: true, onset: lead{first: saved.Since}, pages: saved.Pages, comparedAt: now, slowAt: saved.Until}
+			p.speeds[source] = new(slow)
 		}
+		p.minority = slow // until a slow source resets it
+		p.minority.usual = saved.Usual
 		d := diagnosis{human.Printable(saved.Diagnosis), human.Printable(saved.Explanation), human.Printable(saved.Remedy)}
 		p.spell = &slowSpell{since: saved.Since, until: saved.Until, isUrgent: saved.IsUrgent, evidence: slowEvidence{
 			isFinal: true, leading: slowDiagnosis{d, saved.Account, sanitizeAll(saved.Hosts)},

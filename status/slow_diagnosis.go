@@ -62,7 +62,7 @@ func (cs *clusterStatus) newSlowEvidence(f *farmStatus, p *farmSpeed, since time
 	if f.history != nil {
 		e.longRate = f.history.longRate
 	}
-	for _, s := range p.speeds {
+	for _, s := range append(slices.Collect(maps.Values(p.speeds)), &p.minority) {
 		if s.isSlow && s.timelyAt.After(e.timelyAt) {
 			e.timelyAt = s.timelyAt
 		}

@@ -33,18 +33,23 @@ const (
 // farmSpeed follows the times of one farm's pages.
 type farmSpeed struct {
 	speeds map[node.PageSource]*pageSpeed
-	spell  *slowSpell // nil while none is slow
+	// minority judges the whole farm, while no site or member is slow. It notices a few slow kinds
+	// of pages, such as a checkout.
+	minority pageSpeed
+	sample   node.PageTally // the clients' pages that minority has not judged yet
+	spell    *slowSpell     // nil while none is slow
 
 	// These fade with the time constant urgentSpellTime.
 	compared, slow, slowLevels float64
 }
 
-// slowSpell is a time in which any site or member of a farm is slow.
+// slowSpell is a time in which a site, a member or a minority of a farm's pages is slow.
 type slowSpell struct {
 	since, until time.Time      // until is the time of the last slow page
 	sites        []string       // that are or were slow
 	members      []string       // that are slow now
 	pages        node.PageTally // of the sites or, if those are not slow, of the members
+	isOfMinority bool
 	isUrgent     bool
 
 	evidence slowEvidence
@@ -78,7 +83,7 @@ func (h *History) recordSpeeds(cs *clusterStatus, pages map[node.PageSource]node
 		if p.spell != nil && cs.now.Sub(p.spell.since) < maxSpellTime {
 			slowFarms = append(slowFarms, name)
 		}
-		if len(p.speeds) == 0 {
+		if len(p.speeds) == 0 && p.spell == nil {
 			delete(h.speeds, name)
 		}
 	}
@@ -98,8 +103,9 @@ func (p *farmSpeed) add(source node.PageSource, t node.PageTally, now time.Time)
 		return
 	}
 	p.speeds[source] = cmp.Or(p.speeds[source], new(pageSpeed))
-	p.speeds[source].add(t, source.IsQuick, now)
+	p.speeds[source].add(t, now)
 	if !source.IsMember {
+		p.sample.Add(t)
 		p.compared += float64(t.Compared)
 		p.slow += float64(t.Slow)
 		p.slowLevels += float64(t.SlowLevels)
@@ -113,7 +119,7 @@ func (p *farmSpeed) fade(elapsed time.Duration) {
 
 // findSlow returns the present state of a spell, which has no pages if nothing is slow. It leaves out
 // members that balancing avoids for their other work, because they get next to no requests.
-func (p *farmSpeed) findSlow(f *farmStatus) (now slowSpell) {
+func (p *farmSpeed) findSlow(f *farmStatus, at time.Time) (now slowSpell) {
 	var ofMembers node.PageTally
 	for source, s := range p.speeds {
 		if !s.isSlow {
@@ -127,7 +133,7 @@ func (p *farmSpeed) findSlow(f *farmStatus) (now slowSpell) {
 			now.members = append(now.members, source.Name)
 			ofMembers.Add(s.pages)
 		} else {
-			*s = pageSpeed{comparedAt: s.comparedAt}
+			s.reset()
 			continue
 		}
 		if now.since.IsZero() || s.onset.first.Before(now.since) {
@@ -139,6 +145,11 @@ func (p *farmSpeed) findSlow(f *farmStatus) (now slowSpell) {
 	}
 	now.members = slices.Compact(slices.SortedFunc(slices.Values(now.members), human.CompareNatural))
 	now.pages = cmp.Or(now.pages, ofMembers)
+	if m := &p.minority; now.pages.Slow > 0 || at.Sub(m.comparedAt) > speedMemory {
+		m.reset()
+	} else if m.isSlow {
+		return slowSpell{since: m.onset.first, until: m.lastSlowTime(), pages: m.pages, isOfMinority: true}
+	}
 	return now
 }
 
@@ -152,7 +163,9 @@ func (f *farmStatus) findMember(name string) *memberStatus {
 
 func (p *farmSpeed) updateSpell(cs *clusterStatus, f *farmStatus, elapsed time.Duration) {
 	maps.DeleteFunc(p.speeds, func(_ node.PageSource, s *pageSpeed) bool { return cs.now.Sub(s.comparedAt) > speedMemory })
-	now, events := p.findSlow(f), &cs.history.events
+	p.minority.addToMinority(p.sample, cs.now)
+	p.sample = node.PageTally{}
+	now, events := p.findSlow(f, cs.now), &cs.history.events
 	if now.pages.Slow == 0 {
 		if s := p.spell; s != nil && s.event != nil {
 			s.updateEvent(cs, f)
@@ -171,7 +184,7 @@ func (p *farmSpeed) updateSpell(cs *clusterStatus, f *farmStatus, elapsed time.D
 	s.members = now.members
 	s.sites = slices.Compact(slices.Sorted(slices.Values(append(s.sites, now.sites...))))
 	if now.pages.Slow >= s.pages.Slow {
-		s.pages = now.pages
+		s.pages, s.isOfMinority = now.pages, now.isOfMinority
 	}
 	isGoingOn := cs.now.Sub(s.until) < minLeadTime // members recover at different times
 	if (isGoingOn || s.evidence.seconds == 0) && !s.evidence.isFinal {
@@ -209,13 +222,20 @@ func (s *slowSpell) label(f *farmStatus) string {
 	return LabelSites(sites, f.label())
 }
 
+func (s *slowSpell) namePages() string {
+	if s.isOfMinority {
+		return "some pages"
+	}
+	return "pages"
+}
+
 // meanwhileText begins the part of a text that says what else has happened.
 const meanwhileText = "; meanwhile, "
 
 // describe returns the reason for the spell's event.
 func (s *slowSpell) describe(f *farmStatus) string {
 	took, usual := s.pages.SlowTime()
-	text := "pages of " + s.label(f) + " took " + FormatLatency(took.Seconds()) + " instead of " + FormatLatency(usual.Seconds())
+	text := s.namePages() + " of " + s.label(f) + " took " + FormatLatency(took.Seconds()) + " instead of " + FormatLatency(usual.Seconds())
 	return text + s.evidence.describe()
 }
 
@@ -225,7 +245,7 @@ func (f *farmStatus) slowCause() trackedCause {
 	took, usual := s.pages.SlowTime()
 	c := trackedCause{causeKey: causeKey{causeSlowFarm, f.name}, Cause: Cause{
 		Level: finding.LevelLook, Farm: human.Printable(f.name), Since: s.since,
-		What: "pages take " + FormatLatency(took.Seconds()) + ", usually " + FormatLatency(usual.Seconds()),
+		What: s.namePages() + " take " + FormatLatency(took.Seconds()) + ", usually " + FormatLatency(usual.Seconds()),
 	}}
 	subject := s.label(f)
 	if hosts := s.evidence.leading.hosts; len(hosts) > 0 {

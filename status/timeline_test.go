@@ -101,11 +101,11 @@ func TestWatchedHostIsNoFront(t *testing.T) {
 	}
 }
 
-func TestHiccupAndSlowMinorityAreNoSpell(t *testing.T) {
+func TestHiccupsAreNoSpell(t *testing.T) {
 	for name, play := range map[string]func(*status.SimCluster){
 		"five slow seconds":       func(s *status.SimCluster) { s.SetPages(60, 60, time.Second).Advance(5).SetPages(60, 0, 0).Advance(20) },
 		"four slow pages":         func(s *status.SimCluster) { s.SetPages(4, 4, 20*time.Second).Advance(1).SetPages(0, 0, 0).Advance(20) },
-		"a third of the requests": func(s *status.SimCluster) { s.SetPages(60, 20, time.Second).Advance(60) },
+		"a third, for 20 seconds": func(s *status.SimCluster) { s.SetPages(60, 20, time.Second).Advance(20).SetPages(60, 0, 0).Advance(60) },
 	} {
 		s := status.NewSimCluster(3).SetPages(60, 0, 0).Advance(20)
 		play(s)
