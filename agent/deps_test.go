@@ -218,7 +218,7 @@ var allowedImports = map[string]string{
 	"agent/internal/report/accesslog": "agent/config agent/internal/process/component proxy status",
 	"agent/internal/report/archive":   "agent/internal/process/component agent/internal/process/statedir status status/history",
 	"agent/internal/report/diagnose":  "agent/config agent/internal/cluster gossip gossip/node gossip/wire status",
-	"agent/internal/report/diskspace": "agent/internal/cluster gossip/node gossip/sampler",
+	"agent/internal/report/diskspace": "agent/internal/cluster agent/internal/process/component agent/internal/process/statedir gossip/node gossip/sampler",
 	"agent/internal/report/eventlog": "agent/config agent/internal/cluster agent/internal/health/dnsmembers agent/internal/process/component " +
 		"agent/internal/process/statedir agent/internal/process/upgrade agent/internal/report/redact gossip/node status",
 	"agent/internal/report/notify": "agent/config agent/internal/cluster agent/internal/process/component agent/internal/process/hostnet " +

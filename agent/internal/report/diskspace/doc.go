@@ -14,6 +14,7 @@
 // bounds the harm of that exception, and of any growth that is not steady. A boot partition is
 // small by design and is written only by updates, so it gets a warning only when it is full.
 //
+//	monitor.go  the measurements
 //	watcher.go  the state of each disk, and when a warning ends
 //	growth.go   the history of free space, and the forecast
 //	findings.go the text of the findings
