@@ -183,6 +183,7 @@ func (x *exchange) wait(wait func(context.Context)) error {
 	}
 	t.waker.setTarget(nil, cancel)
 	defer t.waker.setTarget(nil, nil)
+	x.markOpen(PartyQueue)
 	x.watchClient()
 	if !t.clientGone.Load() {
 		wait(ctx)

@@ -50,6 +50,10 @@ type Outcome struct {
 	// ServerTime is like Took, without the time in which the client did not keep up. It is 0
 	// without a response, and for a stream, a supposed long poll or a large upload.
 	ServerTime time.Duration
+	// Cost is the part of Took in which the last member had the request, without the time in which the
+	// client did not keep up. It includes a wait at that member's agent, but not at this one. It is 0
+	// for a stream, a supposed long poll or a large upload.
+	Cost time.Duration
 	// IsFile means that the response is no page, by its path, its purpose or its Content-Type.
 	IsFile bool
 	// IsPageLoad means that a browser asked for a page, and HasCredentials that the request had a
@@ -97,6 +101,12 @@ type Outcome struct {
 	Faults []Fault
 	// TraceID is the trace ID in hexadecimal, also if it is not sampled; "" without Settings.Tracing.
 	TraceID string
+}
+
+// IsForStaticMember reports whether the request went to a member whose requests no agent of its own
+// sees. The URL of a forward is no member.
+func (o *Outcome) IsForStaticMember() bool {
+	return !o.Self && o.Member != nil && !o.Member.Answers() && o.Member.Farm == o.Farm
 }
 
 // StatusClientGone (499, as in nginx) is the status logged for a client that disconnected before

@@ -76,6 +76,7 @@ func (at *attempt) awaitAdmission() error {
 	}
 	defer time.AfterFunc(limit, cancel).Stop()
 	x.timeouts.waker.setTarget(nil, cancel)
+	x.markOpen(PartyQueue)
 	x.watchClient()
 	defer x.stopWatching()
 	defer x.timeouts.waker.setTarget(nil, nil)

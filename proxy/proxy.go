@@ -114,6 +114,7 @@ type Proxy struct {
 	dispatchers       filter.Shared
 	dispatchProblems  dispatchProblems
 	hangs             hang.Detector
+	open              openRequests
 	overloads         overload.Tracker
 	clients           *overload.History
 	copies            *copies.Store

@@ -82,7 +82,7 @@ func TestTwoAgents(t *testing.T) {
 		if o.Member == nil || o.Member.Name != "www1" {
 			t.Errorf("the outcome has member %+v", o.Member)
 		}
-		o.Start, o.Wait, o.Took, o.ServerTime, o.Member, o.ID = time.Time{}, 0, 0, 0, nil, ""
+		o.Start, o.Wait, o.Took, o.ServerTime, o.Cost, o.Member, o.ID = time.Time{}, 0, 0, 0, 0, nil, ""
 		if d := cmp.Diff(want, &o, cmp.Comparer(func(a, b netip.Addr) bool { return a == b })); d != "" {
 			t.Errorf("outcome (-want +got):\n%s", d)
 		}

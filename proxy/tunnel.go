@@ -32,6 +32,7 @@ func (x *exchange) switchProtocols() {
 	defer at.countTunnel(-1)
 	at.recordLoad()
 	x.stopWatching()
+	x.unmarkOpen()
 	x.status = 101
 	client := x.downstream.upgrade()
 	at.conn.WatchHost() // or a dead host would hold the tunnel open for 15 minutes

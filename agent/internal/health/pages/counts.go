@@ -104,7 +104,7 @@ func (c *Component) findMemberCounters(f *farm, o *proxy.Outcome) *counters {
 	switch {
 	case o.Self:
 		return f.ownPages
-	case o.Member == nil, o.Member.Answers(), o.Member.Farm != o.Farm: // the last is the URL of a forward
+	case !o.IsForStaticMember():
 		return nil
 	}
 	all := *f.staticPages.Load()

@@ -44,7 +44,7 @@ func (c *Component) Record(o *proxy.Outcome) {
 	}
 	page, status := pageKey(f.key, o.Method, o.Host, o.Target), cmp.Or(o.ReplacedStatus, o.Status)
 	switch {
-	case o.Reason == "" && isSuccess(o.Method, status):
+	case IsSuccess(o):
 		c.recordSuccess(f, page, o)
 	case isFailure(o, status):
 		c.recordFailure(f, page, o, status)
@@ -75,13 +75,17 @@ func (c *Component) recordRefusal(f *farm, page key, o *proxy.Outcome) {
 	f.addRefusal(urlKey(page, o.Target), o.Status, o.HasCredentials, o.IsPageLoad || c.clients.get(clientKey(o))&wasServed != 0)
 }
 
-// isSuccess reports whether the client got what it asked for. A form is answered with a redirect,
+// IsSuccess reports whether the client got what it asked for. A form is answered with a redirect,
 // but that of a GET may come from the web server, or lead to the login page.
-func isSuccess(method string, status int) bool {
-	if status == http.StatusFound || status == http.StatusSeeOther {
-		return method != http.MethodGet && method != http.MethodHead
+func IsSuccess(o *proxy.Outcome) bool {
+	switch status := cmp.Or(o.ReplacedStatus, o.Status); {
+	case o.Reason != "":
+		return false
+	case status == http.StatusFound, status == http.StatusSeeOther:
+		return o.Method != http.MethodGet && o.Method != http.MethodHead
+	default:
+		return status < http.StatusMultipleChoices || status == http.StatusNotModified
 	}
-	return status < http.StatusMultipleChoices || status == http.StatusNotModified
 }
 
 func isFailure(o *proxy.Outcome, status int) bool {

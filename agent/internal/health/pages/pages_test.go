@@ -127,7 +127,7 @@ func TestWhichResponsesAreSuccesses(t *testing.T) {
 	} {
 		var method string
 		var code int
-		if _, err := fmt.Sscan(request, &method, &code); err != nil || isSuccess(method, code) != want {
+		if _, err := fmt.Sscan(request, &method, &code); err != nil || IsSuccess(&proxy.Outcome{Method: method, Status: code}) != want {
 			t.Errorf("%s: %v, want %v", request, err, want)
 		}
 	}
