@@ -7,12 +7,14 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/status/history"
 )
 
 // clusterStatus is the state of traffic, farms and members at one instant, derived from a snapshot
 // and the history. The page, JSON, terminal output, metrics and history are all built from it, so
 // they cannot disagree. It may be used only while history.mu is held.
 type clusterStatus struct {
+	costs         history.Costs // since the last sample; only set in one
 	snapshot      *node.Snapshot
 	info          *Info
 	history       *History

@@ -412,7 +412,7 @@ func (cs *clusterStatus) explainCauses(f *farmStatus, causes []trackedCause) {
 // firstSteps has the remedies for the causes of a farm without a diagnosis.
 var firstSteps = map[causeKind]string{
 	causeFailedRequests: "run backhand errors to list the failed requests",
-	causeHangingFarm:    "run backhand top to see which pages wait",
+	causeHangingFarm:    "run backhand top --now to see which pages wait",
 	causeStalledFarm:    "run backhand top if this lasts",
 	causeNearCapacity:   "run backhand top to see whose requests these are",
 	causeSlowFarm:       "run backhand top to see which pages are slow",

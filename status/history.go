@@ -51,6 +51,7 @@ type History struct {
 	speeds        map[string]*farmSpeed
 	pageCounts    pageCounts
 	step          *history.Record // the unfinished one; may be nil
+	newCosts      history.Costs   // see AddCosts
 
 	causes      []trackedCause
 	outages     map[causeKey]*Event // open events of causes
@@ -235,6 +236,7 @@ func (h *History) recordSample(s *node.Snapshot, info *Info, now time.Time) {
 		h.denied[farm].record(total, elapsed.Seconds())
 	}
 	pages := h.pageCounts.advance(cs)
+	cs.costs = h.takeCosts(cs)
 	h.recordSpeeds(cs, pages, elapsed)
 	h.recordFarms(cs, elapsed)
 	h.causes = cs.causes()

@@ -29,6 +29,7 @@ func (h *History) recordStep(cs *clusterStatus, pages map[node.PageSource]node.P
 		h.step = &history.Record{Start: start}
 	}
 	h.step.Seconds += seconds
+	h.step.Costs.AddAll(cs.costs)
 	for source, t := range pages {
 		if !source.IsMember {
 			h.step.AddSite(history.Site{Farm: cs.storedName(source.Farm), Name: cs.storedName(source.Name)}, t)
@@ -126,7 +127,7 @@ func (cs *clusterStatus) measureHost(members []*memberStatus, seconds float64) h
 		h.Memory = seconds * FiniteOrZero(n.Stats.MemUsed())
 		h.Other, h.Work = seconds*w.Share, history.Work{Kind: w.Kind, Unit: human.Printable(w.Unit)}
 		h.Disk, h.DiskPath = n.Stats.Disk.Used, human.Printable(n.Stats.Disk.Path)
-		busy = min(max(busy, FiniteOrZero(countRequestCPUs(n, w.Share)/n.Stats.Use.Cores)), 1-w.Share)
+		busy = min(max(busy, FiniteOrZero(CountRequestCPUs(n, w.Share)/n.Stats.Use.Cores)), 1-w.Share)
 	}
 	h.Busy = seconds * min(busy, 1)
 	return h

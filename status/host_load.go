@@ -30,7 +30,7 @@ const (
 type hostHistory struct {
 	lastSampleAt time.Time
 	cpu          slidingWindow // the share of the CPUs in use
-	requestCPUs  slidingWindow // see countRequestCPUs
+	requestCPUs  slidingWindow // see CountRequestCPUs
 
 	hasOtherWork bool
 	otherWorkAt  time.Time // when other work last began or ended
@@ -95,7 +95,7 @@ func (p *hostHistory) recordLoad(s *memberStatus, other float64) {
 		return
 	}
 	p.cpu.add(1 - FiniteOrZero(s.member.Node.Stats.CPUIdle))
-	p.requestCPUs.add(countRequestCPUs(s.member.Node, other))
+	p.requestCPUs.add(CountRequestCPUs(s.member.Node, other))
 }
 
 // recordOtherWork keeps an event for each job on the named host.

@@ -9,6 +9,7 @@ import (
 
 	"backhand/gossip/node"
 	"backhand/gossip/text/human"
+	"backhand/status/history"
 )
 
 const (
@@ -34,15 +35,17 @@ type slowDiagnosis struct {
 // slowEvidence collects what tells the causes of a slow spell apart.
 type slowEvidence struct {
 	// From before the spell:
-	usual    historyPoint // the means of the last minutes; valid if hasUsual is set
-	hasUsual bool
-	longRate float64   // see farmHistory
-	timelyAt time.Time // when pages were last as quick as usual
+	usual      historyPoint // the means of the last minutes; valid if hasUsual is set
+	hasUsual   bool
+	longRate   float64   // see farmHistory
+	timelyAt   time.Time // when pages were last as quick as usual
+	usualCosts history.Costs
 
 	// Sums over the spell:
 	seconds, requests, busy float64
 	votes                   map[string]float64 // the seconds for each diagnosis
 	work                    map[hostWork]float64
+	costs                   history.Costs
 
 	releases []Release
 	leading  slowDiagnosis // the latest with the most votes
@@ -59,6 +62,8 @@ type hostWork struct {
 func (cs *clusterStatus) newSlowEvidence(f *farmStatus, p *farmSpeed, since time.Time) slowEvidence {
 	e := slowEvidence{votes: map[string]float64{}, work: map[hostWork]float64{}}
 	e.usual, e.hasUsual = cs.findUsual(f, since)
+	before := slices.DeleteFunc(cs.history.findStore().Steps(), func(r *history.Record) bool { return r.Start.Add(history.Step).After(since) })
+	e.usualCosts = sumCosts(before, time.Time{}, f.name)
 	if f.history != nil {
 		e.longRate = f.history.longRate
 	}
@@ -73,6 +78,7 @@ func (cs *clusterStatus) newSlowEvidence(f *farmStatus, p *farmSpeed, since time
 // add adds a sample.
 func (e *slowEvidence) add(cs *clusterStatus, f *farmStatus, p *farmSpeed, seconds float64) {
 	e.seconds += seconds
+	e.costs.AddAll(sumCosts([]*history.Record{{Costs: cs.costs}}, time.Time{}, f.name))
 	e.requests += seconds * max(f.traffic.Requests, f.arrivalRate()) // they end no faster than the hosts work
 	e.busy += seconds * *cmp.Or(f.utilization, new(1.0))
 	for _, r := range cs.info.Releases {
@@ -212,7 +218,7 @@ func (e *slowEvidence) describe() string {
 			found = append(found, w)
 		}
 	}
-	return e.leading.account + describeMeanwhile(found, true)
+	return e.leading.account + describeGrowth(e.usualCosts, e.costs) + describeMeanwhile(found, true)
 }
 
 // describeWatchedWork returns a clause about the present work on the hosts that only report their

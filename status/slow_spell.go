@@ -244,7 +244,7 @@ func (f *farmStatus) slowCause() trackedCause {
 	s := f.spell
 	took, usual := s.pages.SlowTime()
 	c := trackedCause{causeKey: causeKey{causeSlowFarm, f.name}, Cause: Cause{
-		Level: finding.LevelLook, Farm: human.Printable(f.name), Since: s.since,
+		Level: finding.LevelLook, Farm: human.Printable(f.name), Since: s.since, IsSlowness: true,
 		What: s.namePages() + " take " + FormatLatency(took.Seconds()) + ", usually " + FormatLatency(usual.Seconds()),
 	}}
 	subject := s.label(f)

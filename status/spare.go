@@ -87,8 +87,8 @@ func (cs *clusterStatus) measureCPUs(m *memberStatus) (used, size float64) {
 	return speed * p.requestCPUs.mean(), speed * n.Stats.Use.Cores * max(1-other, minFreeShare)
 }
 
-// countRequestCPUs returns the CPUs that the node's requests have used during its last beat.
-func countRequestCPUs(n *node.Node, other float64) float64 {
+// CountRequestCPUs returns the CPUs that the node's requests have used during its last beat.
+func CountRequestCPUs(n *node.Node, other float64) float64 {
 	open := 0.0
 	for i := range n.Services {
 		open += FiniteOrZero(n.Services[i].Average)

@@ -28,6 +28,7 @@ type Timeline struct {
 	Sites   []SiteTotal `json:"sites"`
 	Points  []*Point    `json:"points"` // nil in a gap
 	Hosts   []Lane      `json:"hosts"`
+	Costs   Costs       `json:"costs"`
 }
 
 // SiteTotal counts the pages of a site in the whole period.
@@ -76,7 +77,10 @@ type HostPoint struct {
 // TimelineQuery selects a part of the history.
 type TimelineQuery struct {
 	Since time.Time `json:"since"`
-	Farm  string    `json:"farm,omitempty"` // "" for all
+	Farm  string    `json:"farm,omitempty"`  // "" for all
+	Kinds int       `json:"kinds,omitempty"` // how many kinds of pages to list; default 10
+	// WithRareKinds also lists those that few clients have requested, as far as they are in memory.
+	WithRareKinds bool `json:"with_rare_kinds,omitempty"`
 	// FitsRecords lets the points begin with the first record, if that is much later than Since.
 	FitsRecords bool `json:"-"`
 }
@@ -135,6 +139,7 @@ func readTimeline(info Info, q TimelineQuery, since, now time.Time) Timeline {
 		t.addFailures(records)
 	}
 	t.addPeaks(peaks, q.Farm)
+	t.addCosts(&info, q, records, now)
 	t.Headline = t.describe(human.Printable(info.Cluster), now)
 	return t
 }

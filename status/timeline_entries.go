@@ -100,12 +100,7 @@ func findGaps(records []*history.Record, length time.Duration, agent string) (ga
 // addEntries sets t.Entries from the events about a farm, or all if that is "", and the gaps.
 func (t *Timeline) addEntries(events []Event, farm string, gaps []Entry) {
 	t.Entries = append([]Entry{}, gaps...)
-	for _, e := range MergeDeploySteps(events) {
-		isOfLane := slices.ContainsFunc(t.Hosts, func(l Lane) bool { return l.Name == e.Member })
-		if farm == "" || e.Farm == farm || (e.Farm == "" && (e.Member == "" || isOfLane)) {
-			t.addEntry(e)
-		}
-	}
+	t.addEvents(events, farm)
 	t.foldHangs()
 	slowTimes := slices.DeleteFunc(slices.Clone(t.Entries), func(e Entry) bool { return !e.IsTrouble() })
 	for i := range t.Entries {
@@ -119,6 +114,16 @@ func (t *Timeline) addEntries(events []Event, farm string, gaps []Entry) {
 	}
 	slices.Reverse(t.Entries) // events of one moment stay in order
 	slices.SortStableFunc(t.Entries, func(a, b Entry) int { return b.At.Compare(a.At) })
+}
+
+// addEvents appends the entries for the events about a farm, or all if that is "".
+func (t *Timeline) addEvents(events []Event, farm string) {
+	for _, e := range MergeDeploySteps(events) {
+		isOfLane := slices.ContainsFunc(t.Hosts, func(l Lane) bool { return l.Name == e.Member })
+		if farm == "" || e.Farm == farm || (e.Farm == "" && (e.Member == "" || isOfLane)) {
+			t.addEntry(e)
+		}
+	}
 }
 
 // foldHangs leaves a note on a slow spell in place of the hangs during it, which come and go.
@@ -190,7 +195,9 @@ func (t *Timeline) addEntry(e Event) {
 		case old.Kind != next.Kind:
 		case next.Kind == EntryRelease:
 			isSameVersion := old.Version == next.Version || old.Version == "" || next.Version == ""
-			if isSameVersion && (old.Until.IsZero() || next.At.Sub(old.Until) < sameReleaseTime) {
+			// A deployment in place gets its version only with the verdict.
+			isAnother := next.Version == "" && !strings.HasPrefix(e.Why, verdictPrefix) && slices.Contains(old.Hosts, e.Member)
+			if isSameVersion && !isAnother && (old.Until.IsZero() || next.At.Sub(old.Until) < sameReleaseTime) {
 				old.addToRelease(next)
 				return
 			}
@@ -291,6 +298,8 @@ func newReleaseEntry(entry Entry, e Event) Entry {
 	switch {
 	case strings.HasSuffix(e.Why, " is bad"):
 		entry.Level, entry.Note = finding.LevelLook, "It was judged bad on "+ShortenName(e.Member)+"."
+	case strings.HasSuffix(e.Why, " is slow"):
+		entry.Level, entry.Note = finding.LevelLook, "It was judged slow on "+ShortenName(e.Member)+"."
 	case e.Why == stepFailed:
 		entry.Level, entry.Note = finding.LevelLook, "It failed on "+ShortenName(e.Member)+"."
 	case e.Why == stepQueued, e.Why == stepSkipped, e.Why == stepRetreated:

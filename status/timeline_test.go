@@ -246,6 +246,9 @@ func writeMonth(b *testing.B, dir string, hosts int) {
 			r.AddFarm(fmt.Sprint("farm", i), history.Farm{Requests: 900, Demand: history.Demand{Seconds: 60, Requests: 900, Work: load}})
 			r.AddHost(fmt.Sprint("www", i), history.Host{Role: history.Member, Farms: "web", Seconds: 60, Measured: 60, Busy: load, CPU: load})
 		}
+		for i := range 20 {
+			r.Costs.Add(history.Kind{Farm: "web", Name: fmt.Sprint("/kind", i, "/*")}, history.Cost{Pages: 100, Millis: 9000, IsCommon: true})
+		}
 		store.Add(r)
 		store.Flush()
 	}

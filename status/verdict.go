@@ -52,6 +52,8 @@ type Cause struct {
 	Page  string   `json:"page,omitempty"`
 	// LaterPage is the farm's [PageProblem.LaterPage]. It is empty if the alert is about an outage.
 	LaterPage string `json:"later_page,omitempty"`
+	// IsSlowness says that pages only take longer than usual.
+	IsSlowness bool `json:"-"`
 	// Diagnosis is set for the first cause of a farm that fails, hangs or is slow: "host", "release", "shared",
 	// "overload", "limit", "maintenance" or "unclear".
 	Diagnosis string `json:"diagnosis,omitempty"`

@@ -22,7 +22,7 @@
 //	the seconds that were observed, in hundredths
 //	the rest, as one block of Snappy:
 //	list of strings
-//	lists of the sites, the farms and the hosts; each entry has:
+//	lists of the sites, the farms, the hosts and the kinds of pages; each entry has:
 //	   list of indexes of strings
 //	   list of numbers; those that can have a fraction are in hundredths
 //

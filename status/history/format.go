@@ -93,6 +93,12 @@ func appendFrame(dst []byte, r *Record) []byte {
 		e.addTexts(h.texts(&name))
 		e.addNumbers(h.numbers())
 	}
+	costs := r.Costs.Leading(maxStoredKinds, false)
+	e.addCount(len(costs))
+	for kind, c := range costs {
+		e.addTexts(c.texts(&kind))
+		e.addNumbers(c.numbers())
+	}
 	lists := slices.Concat(binary.AppendUvarint(nil, uint64(len(e.indexes))), e.texts, e.entries)
 	body := appendHundredths(binary.AppendUvarint(nil, uint64(max(r.Start.Unix(), 0))), r.Seconds)
 	body = append(body, snappy.Encode(nil, lists)...)
@@ -155,6 +161,8 @@ func (d *decoder) readEntries(r *Record, names map[string]string) {
 		t    node.PageTally
 		f    Farm
 		h    Host
+		kind Kind
+		c    Cost
 	)
 	n, texts, fields := d.count(), site.texts(), t.Fields()
 	r.Sites = make(map[Site]node.PageTally, min(n, MaxSites))
@@ -184,6 +192,14 @@ func (d *decoder) readEntries(r *Record, names map[string]string) {
 		d.readTexts(texts)
 		d.readNumbers(numbers)
 		r.Hosts[name] = h
+	}
+	n, texts, numbers = d.count(), c.texts(&kind), c.numbers()
+	r.Costs = make(Costs, min(n, MaxKinds))
+	for range min(n, MaxKinds) {
+		kind, c = Kind{}, Cost{IsCommon: true}
+		d.readTexts(texts)
+		d.readNumbers(numbers)
+		r.Costs[kind] = c
 	}
 }
 

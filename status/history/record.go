@@ -21,6 +21,7 @@ type Record struct {
 	Sites map[Site]node.PageTally
 	Farms map[string]Farm
 	Hosts map[string]Host // by name
+	Costs Costs
 }
 
 // Site identifies the pages of one site in one farm. Name is empty if the farm has no known site.
@@ -138,6 +139,7 @@ func (r *Record) Add(o *Record) {
 	for name, h := range o.Hosts {
 		r.AddHost(name, h)
 	}
+	r.Costs.AddAll(o.Costs)
 }
 
 // AddSite adds pages to a site.

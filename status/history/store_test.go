@@ -62,12 +62,37 @@ func countPages(records []*Record) (pages uint64) {
 
 const pagesPerStep = 1000
 
+// withCosts adds so many kinds of pages to r, with long names that differ.
+func withCosts(r *Record, kinds int) *Record {
+	words := strings.Fields("account archive basket catalog checkout comments download gallery orders product reviews search")
+	for i := range kinds {
+		kind := Kind{fmt.Sprint("customer", i%10), fmt.Sprintf("customer%d-shop.example.org", i%10), "/" + words[i%12] + "/*/" + words[i*5%11]}
+		c := Cost{Pages: 10 * r.Seconds, Millis: float64(1000+i) * r.Seconds, IsCommon: true}
+		if i == 0 {
+			c.SetSlowHost("www2", 2)
+		}
+		r.Costs.Add(kind, c)
+	}
+	return r
+}
+
 var equalRecords = cmp.Options{cmpopts.IgnoreUnexported(Host{}), cmpopts.EquateApprox(0, 0.01), cmpopts.EquateEmpty()}
 
 func TestRecordSurvivesItsFrame(t *testing.T) {
-	want := newRecord(epoch, time.Minute, 3, 2)
+	want := withCosts(newRecord(epoch, time.Minute, 3, 2), 2)
 	if d := cmp.Diff([]*Record{want}, parseFrames(appendFrame(nil, want), epoch, epoch.Add(day)), equalRecords); d != "" {
 		t.Error(d)
+	}
+}
+
+func TestOnlyTheCostliestCommonKindsAreStored(t *testing.T) {
+	r := withCosts(newRecord(epoch, time.Minute, 1, 1), 40)
+	private := Kind{Farm: "web", Name: "/reset/abcdefg"}
+	r.Costs.Add(private, Cost{Pages: 3, Millis: 1e6})
+	got := parseFrames(appendFrame(nil, r), epoch, epoch.Add(day))[0].Costs
+	named := slices.DeleteFunc(got.Sorted(), func(k Kind) bool { return k.Name == "" })
+	if want := r.Costs.Sorted()[1:][:maxStoredKinds]; !slices.Equal(named, want) || got.Total() != r.Costs.Total() {
+		t.Errorf("stored %v with %+v, want %v with %+v", named, got.Total(), want, r.Costs.Total())
 	}
 }
 
@@ -208,13 +233,17 @@ func vary(r *Record) *Record {
 		scale(h.numbers())
 		r.Hosts[name] = h
 	}
+	for kind, c := range r.Costs {
+		scale(c.numbers())
+		r.Costs[kind] = c
+	}
 	return r
 }
 
 func TestSize(t *testing.T) {
 	for hosts, limit := range map[int]int{10: 50 << 20, MaxHosts: MaxSize} {
 		size := func(length time.Duration) int {
-			return len(appendFrame(nil, vary(newRecord(epoch, length, hosts, 10))))
+			return len(appendFrame(nil, vary(withCosts(newRecord(epoch, length, hosts, 10), 60))))
 		}
 		total := minuteFiles.keep*24*60*size(time.Minute) + hourFiles.keep*31*24*size(time.Hour)
 		t.Logf("%d hosts take %d MiB", hosts, total>>20)

@@ -34,6 +34,7 @@ func parseTemplates() (*template.Template, error) {
 		"fault": finding.Finding.ProblemText, "forHow": cell.FindingAgeText,
 		"headline": cell.ModeSummary, "herd": cell.HerdingClass, "k": cell.RequestsPerBeatText, "stream": chainFunnel, "farm": cell.FarmLabel,
 		"room": spareCapacityText, "ends": cell.ExpiryText,
+		"latency": status.FormatLatency, "wholePercent": status.FormatWholePercent,
 		"breakable": breakAfterSeparators, "bars": utilizationBars, "commands": suggestedCommands, "copies": cell.DescribeCopies,
 		"census": cell.ClusterSummary, "when": cell.TimeText, "capital": cell.Capitalize,
 	}).ParseFS(assets, "*.tmpl")

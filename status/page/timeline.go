@@ -98,6 +98,14 @@ func (p page) Timeline() *timelineSection {
 	return s
 }
 
+// Costs returns the kinds of pages in the period of the timeline, or nil if there are none.
+func (p page) Costs() *status.Costs {
+	if p.timeline == nil || len(p.timeline.Costs.Kinds) == 0 {
+		return nil
+	}
+	return &p.timeline.Costs
+}
+
 // maxExpandedLines keeps a month with a flapping member from making the page megabytes long.
 const maxExpandedLines = 500
 
