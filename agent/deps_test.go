@@ -136,7 +136,8 @@ var allowedImports = map[string]string{
 		"agent/internal/process/component agent/internal/process/connlimit agent/internal/process/dnscache " +
 		"agent/internal/process/hostnet agent/internal/process/listeners agent/internal/process/statedir " +
 		"agent/internal/process/upgrade agent/internal/report/accesslog agent/internal/report/archive agent/internal/report/diagnose " +
-		"agent/internal/report/diskspace agent/internal/report/eventlog agent/internal/report/notify agent/internal/report/recent " +
+		"agent/internal/report/diskspace agent/internal/report/eventlog agent/internal/report/kinds " +
+		"agent/internal/report/notify agent/internal/report/recent " +
 		"agent/internal/report/redact agent/internal/report/tracing candidacy gossip gossip/doctor gossip/heartbeat " +
 		"gossip/node gossip/sampler gossip/wire proxy proxy/route status status/page",
 	"agent/athena": "gossip/node status/clientaddr",
@@ -171,11 +172,12 @@ var allowedImports = map[string]string{
 
 	"agent/internal/deploy": "agent/config agent/control agent/internal/cluster agent/internal/deploy/farmguard " +
 		"agent/internal/deploy/rollout agent/internal/deploy/trial agent/internal/health agent/internal/health/pages " +
-		"agent/internal/process/component agent/internal/process/statedir agent/internal/process/upgrade gossip " +
-		"gossip/node proxy status",
+		"agent/internal/process/component agent/internal/process/statedir agent/internal/process/upgrade " +
+		"agent/internal/report/kinds gossip gossip/node proxy status",
 	"agent/internal/deploy/farmguard": "agent/internal/deploy/rollout agent/internal/health/probes gossip/node status",
 	"agent/internal/deploy/rollout":   "",
-	"agent/internal/deploy/trial":     "agent/internal/deploy/rollout agent/internal/health/pages gossip/node proxy",
+	"agent/internal/deploy/trial": "agent/internal/deploy/rollout agent/internal/health/pages agent/internal/report/kinds gossip/node proxy " +
+		"status status/history",
 
 	"agent/internal/failover/dnsfailover": "agent/config agent/internal/failover/dnszone agent/internal/failover/outside agent/internal/process/component " +
 		"gossip/doctor status",
@@ -224,7 +226,9 @@ var allowedImports = map[string]string{
 	"agent/internal/report/notify": "agent/config agent/internal/cluster agent/internal/process/component agent/internal/process/hostnet " +
 		"agent/internal/process/statedir gossip/node status",
 	"agent/internal/report/recent": "agent/config agent/control agent/internal/cluster agent/internal/process/component " +
-		"agent/internal/report/redact gossip/node proxy status",
+		"agent/internal/report/kinds agent/internal/report/redact gossip/node proxy status",
+	"agent/internal/report/kinds": "agent/config agent/internal/health/pages agent/internal/process/component gossip/node gossip/wire " +
+		"proxy status/history",
 	"agent/internal/report/redact":  "agent/config status",
 	"agent/internal/report/tracing": "agent/config agent/internal/process/component proxy status",
 
