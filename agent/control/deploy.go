@@ -184,6 +184,8 @@ func (s *deploySession) finish(p DeployProgress) error {
 			"release is not at fault, run 'backhand undrain'", p.Evidence)
 	case p.Drained:
 		s.Report("deployed: this host was drained by hand, and stays so until 'backhand undrain'")
+	case p.IsSlow:
+		s.Report("deployed, but the release is slow: " + p.Evidence)
 	case p.Verdict == rollout.Good:
 		s.Report("deployed: the release is good: " + p.Evidence)
 	case p.Verdict == rollout.Thin:

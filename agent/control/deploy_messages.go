@@ -28,6 +28,7 @@ type DeployProgress struct {
 	HasVerdicts bool            `json:"HasVerdicts,omitempty"` // always set, for the command of release 1.10
 	Verdict     rollout.Verdict `json:"Verdict,omitempty"`
 	Evidence    string          `json:"Evidence,omitempty"` // for Verdict
+	IsSlow      bool            `json:"IsSlow,omitempty"`   // see rollout.Judgment
 
 	Pages []string `json:"Pages,omitempty"` // the results of serve.check_pages so far
 }

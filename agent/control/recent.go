@@ -4,9 +4,11 @@ import (
 	"context"
 	"net/http"
 	"time"
+
+	"backhand/status"
 )
 
-// The argument and result types of [Client.Errors] and [Client.Top].
+// The argument and result types of [Client.Errors], [Client.Top] and [Client.Open].
 
 // Errors returns the recent failed requests of all agents that can be reached.
 func (c *Client) Errors(ctx context.Context, q FailureQuery) (r FailureReport, err error) {
@@ -14,9 +16,16 @@ func (c *Client) Errors(ctx context.Context, q FailureQuery) (r FailureReport, e
 	return r, err
 }
 
-// Top returns the leading paths and clients of all fronts that can be reached.
+// Top returns the costliest kinds of pages, and the leading paths and clients of all fronts that can
+// be reached.
 func (c *Client) Top(ctx context.Context, q TopQuery) (r TopReport, err error) {
 	err = c.Call(ctx, http.MethodPost, "/top", q, &r)
+	return r, err
+}
+
+// Open returns the open requests of all fronts that can be reached.
+func (c *Client) Open(ctx context.Context, q OpenQuery) (r OpenReport, err error) {
+	err = c.Call(ctx, http.MethodPost, "/open", q, &r)
 	return r, err
 }
 
@@ -69,9 +78,12 @@ type Failure struct {
 
 // TopQuery asks for the statistics of paths and clients.
 type TopQuery struct {
-	// Minutes is the number of complete minutes, from 1 to 5, that precede the current one. Default 5.
+	// Minutes is the number of complete minutes that precede the current one. Default 5. For more than
+	// that, a report has only the kinds of pages.
 	Minutes int `json:"minutes,omitempty"`
 	Limit   int `json:"limit,omitempty"` // rows per list; default 10
+	// ByUserAgent groups the clients by their User-Agent instead of their address.
+	ByUserAgent bool `json:"by_user_agent,omitempty"`
 }
 
 // TopReport has the leading paths and clients of all fronts.
@@ -86,11 +98,14 @@ type TopReport struct {
 	Failing   []TopRow      `json:"failing"`
 	Clients   []TopRow      `json:"clients"`
 	Hosts     []QueriedHost `json:"hosts"`
+
+	Costs      status.Costs `json:"costs"`
+	CostsSince time.Time    `json:"costs_since"`
 }
 
 // TopRow has the statistics of a path or client. Latency is the time to the response headers.
 type TopRow struct {
-	Name         string  `json:"name"` // host and path, or address
+	Name         string  `json:"name"` // host and path, address or user agent
 	Requests     uint64  `json:"requests"`
 	Rate         float64 `json:"requests_per_second"`
 	Errors       uint64  `json:"errors"`        // 5xx, and responses that were cut off
@@ -100,6 +115,30 @@ type TopRow struct {
 	Max          float64 `json:"max_seconds"`
 	// Abandoned counts the requests whose clients left during a hang. They are not Errors.
 	Abandoned uint64 `json:"abandoned,omitempty"`
+}
+
+// OpenQuery asks for the open requests.
+type OpenQuery struct {
+	Limit int `json:"limit"` // at most 500
+}
+
+// OpenReport lists the requests that have had to wait, apart from WebSockets and event streams.
+type OpenReport struct {
+	Requests []OpenRequest `json:"requests"` // the oldest first
+	Total    int           `json:"total"`    // includes those beyond the limit
+	Hosts    []QueriedHost `json:"hosts"`
+}
+
+// OpenRequest is a request that has not ended.
+type OpenRequest struct {
+	Age       float64 `json:"age_seconds"`
+	Method    string  `json:"method"`
+	URL       string  `json:"url"`       // the host, the path and the name of the first parameter
+	WaitsFor  string  `json:"waits_for"` // "queue", "member" or "client"
+	Member    string  `json:"member,omitempty"`
+	Front     string  `json:"front"`
+	Client    string  `json:"client"`
+	UserAgent string  `json:"user_agent"`
 }
 
 // QueriedHost is an agent that was asked.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -17,20 +18,24 @@ import (
 	"backhand/gossip/text/tabular"
 )
 
-const topRefreshInterval = 2 * time.Second
+const (
+	topRefreshInterval = 2 * time.Second
+	// maxTopMinutes is how long the fronts keep their paths and clients.
+	maxTopMinutes = 5
+)
 
 func topCommand() *cli.Command {
 	return &cli.Command{
-		Name: "top", Usage: "show the busiest, slowest and most failing paths, and the busiest clients",
-		Description: "The numbers are sums over all fronts; other hosts answer only if keys " +
-			"are enforced. Latency is the time to the response headers, and streams have none. " +
+		Name: "top", Usage: "show where the servers' time goes, the leading paths and clients, or the open requests",
+		Description: "The first list has each kind of page with its share of the servers' time. The others " +
+			"cover at most five minutes, and are sums over all fronts; other hosts answer only if keys " +
+			"are enforced. Their latency is the time to the response headers, and streams have none. " +
 			"Errors are 5xx responses and responses that were cut off. Numbers and random tokens in " +
 			"paths are grouped as {id}, and IPv6 clients by /64. Estimates are marked with ~.",
 		Flags: agentClientFlags(
-			&cli.DurationFlag{
-				Name: "since", Value: 5 * time.Minute,
-				Usage: "cover at least the last `DURATION`, from 1m to 5m",
-			},
+			&cli.StringFlag{Name: "since", Value: "5m", Usage: "begin at `TIME`: " + sinceExamples},
+			&cli.BoolFlag{Name: "user-agents", Usage: "group the clients by user agent, which finds a crawler with many addresses"},
+			&cli.BoolFlag{Name: "now", Usage: "list the open requests instead, the oldest first"},
 			&cli.IntFlag{Name: "limit", Value: 10, Usage: "show at most `N` rows per list"},
 			&cli.BoolFlag{Name: "watch", Aliases: []string{"w"}, Usage: "refresh every 2 seconds until Ctrl-C"},
 			jsonFlag(),
@@ -39,47 +44,81 @@ func topCommand() *cli.Command {
 	}
 }
 
+// topForm is one of the reports of 'backhand top'.
+type topForm[R control.TopReport | control.OpenReport] struct {
+	read   func(ctx context.Context, limit int) (R, error)
+	format func(R) string
+	hosts  func(R) []control.QueriedHost // nil if none was asked
+	lists  int
+}
+
 func runTop(c *cli.Context) error {
-	since, w := c.Duration("since"), c.App.Writer
-	q := control.TopQuery{Minutes: int((since + time.Minute - 1) / time.Minute), Limit: c.Int("limit")}
+	now := time.Now()
+	since, err := parseSince(c.String("since"), now)
+	q := control.TopQuery{Minutes: int((now.Sub(since) + time.Minute - 1) / time.Minute), ByUserAgent: c.Bool("user-agents")}
 	switch {
-	case since < time.Minute || since > 5*time.Minute:
-		return usagef("top: --since must be from 1m to 5m")
-	case q.Limit < 1:
+	case err != nil:
+		return usagef("top: %v", err)
+	case now.Sub(since) < time.Minute:
+		return usagef("top: --since must be at least 1m ago")
+	case c.Int("limit") < 1:
 		return usagef("top: --limit must be at least 1")
+	case c.Bool("now") && (c.IsSet("since") || q.ByUserAgent):
+		return usagef("top: --now lists single requests, so leave out --since and --user-agents")
+	case q.ByUserAgent && q.Minutes > maxTopMinutes:
+		return usagef("top: clients are kept for only %d minutes, so shorten --since for --user-agents", maxTopMinutes)
 	}
 	client, err := agentClientFromFlags(c)
 	if err != nil {
 		return err
 	}
-	if c.Bool("watch") {
-		return runInterruptible(c.Context, func(ctx context.Context) error { return watchTop(ctx, c, client, q) })
+	if c.Bool("now") {
+		return topForm[control.OpenReport]{
+			read: func(ctx context.Context, limit int) (control.OpenReport, error) {
+				return client.Open(ctx, control.OpenQuery{Limit: limit})
+			},
+			format: formatOpenReport, hosts: func(r control.OpenReport) []control.QueriedHost { return r.Hosts }, lists: 1,
+		}.show(c)
 	}
-	report, err := client.Top(c.Context, q)
+	return topForm[control.TopReport]{
+		read: func(ctx context.Context, limit int) (control.TopReport, error) {
+			q.Limit = limit
+			return client.Top(ctx, q)
+		},
+		format: formatTop, hosts: func(r control.TopReport) []control.QueriedHost { return r.Hosts }, lists: 5,
+	}.show(c)
+}
+
+func (f topForm[R]) show(c *cli.Context) error {
+	if c.Bool("watch") {
+		return runInterruptible(c.Context, func(ctx context.Context) error { return f.watch(ctx, c) })
+	}
+	report, err := f.read(c.Context, c.Int("limit"))
 	switch {
 	case err != nil:
 	case c.Bool("json"):
-		err = printJSON(w, report)
+		err = printJSON(c.App.Writer, report)
 	default:
-		_, err = io.WriteString(w, formatTopReport(report))
+		_, err = io.WriteString(c.App.Writer, f.format(report))
 	}
-	if err == nil && countAnswers(report.Hosts) == 0 {
+	if hosts := f.hosts(report); err == nil && hosts != nil && countAnswers(hosts) == 0 {
 		return errNoHostAnswered
 	}
 	return err
 }
 
-// watchTop prints reports until ctx is done. On a terminal it redraws the screen, and outlasts a
+// watch prints reports until ctx is done. On a terminal it redraws the screen, and outlasts a
 // restart of the agent.
-func watchTop(ctx context.Context, c *cli.Context, client *control.Client, q control.TopQuery) error {
+func (f topForm[R]) watch(ctx context.Context, c *cli.Context) error {
 	const wipe = "\x1b[H\x1b[2J" // move the cursor home and clear the screen
-	w := c.App.Writer
+	w, limit := c.App.Writer, c.Int("limit")
 	isScreen := supportsEscapeCodes(w) && !c.Bool("json")
 	for isFirst := true; ; isFirst = false {
 		if _, height := terminalSize(w); isScreen && height > 0 && !c.IsSet("limit") {
-			q.Limit = min(max((height-12)/4, 1), c.Int("limit")) // four lists and their headings
+			const summaryLines, headingLines = 6, 2
+			limit = min(max((height-summaryLines)/f.lists-headingLines, 1), c.Int("limit"))
 		}
-		report, err := client.Top(ctx, q)
+		report, err := f.read(ctx, limit)
 		switch {
 		case ctx.Err() != nil:
 			return nil
@@ -89,9 +128,9 @@ func watchTop(ctx context.Context, c *cli.Context, client *control.Client, q con
 		case c.Bool("json"):
 			err = json.NewEncoder(w).Encode(report)
 		case isScreen:
-			_, err = io.WriteString(w, wipe+formatTopReport(report))
+			_, err = io.WriteString(w, wipe+f.format(report))
 		default:
-			_, err = io.WriteString(w, formatTopReport(report)+"\n")
+			_, err = io.WriteString(w, f.format(report)+"\n")
 		}
 		if err != nil {
 			return err
@@ -100,6 +139,18 @@ func watchTop(ctx context.Context, c *cli.Context, client *control.Client, q con
 			return nil
 		}
 	}
+}
+
+// formatTop returns the kinds of pages, and then the lists of the fronts if those were asked.
+func formatTop(r control.TopReport) string {
+	costs := strings.Join(formatCosts(r.Costs, r.CostsSince, time.Now()), "\n")
+	switch {
+	case r.Hosts == nil:
+		return cmp.Or(costs, "No page has been timed in this period.") + "\n"
+	case costs == "":
+		return formatTopReport(r)
+	}
+	return costs + "\n\n" + formatTopReport(r)
 }
 
 func formatTopReport(r control.TopReport) string {

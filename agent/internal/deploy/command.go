@@ -140,6 +140,7 @@ func (d *Deployer) begin(r rollout.Request) *deployment {
 	r.User = component.FormatActor(r.User, d.opt.Config().Node.Name)
 	_, unhealthy := d.listFarms(r.Farm)
 	d.deployments[i].Begin(r, d.nodeState() == node.Draining, unhealthy, now)
+	d.deployments[i].times = nil
 	d.deployments[i].pageLines, d.deployments[i].pagesFailSince = nil, time.Time{}
 	return d.deployments[i]
 }
@@ -194,6 +195,11 @@ func (d *Deployer) Poll(q control.DeployPoll) (control.DeployProgress, error) {
 	if h == nil {
 		return control.DeployProgress{}, errDeploymentLost
 	}
+	if h.Step.IsQueued() {
+		h.times = nil
+	} else if h.Step.IsBeforeProgram() && h.times == nil {
+		h.times = d.opt.Kinds.NewRecorder(h.covers)
+	}
 	switch {
 	case h.Step == rollout.Running && q.Ended:
 		for _, origin := range d.opt.Origins.List() {
@@ -217,7 +223,7 @@ func (d *Deployer) Poll(q control.DeployPoll) (control.DeployProgress, error) {
 		Step: h.Step, Reason: h.Delay.String(), Error: h.Error,
 		Drained: d.nodeState() == node.Draining || h.Step == rollout.Failed, Retreat: h.Retreat,
 		Warnings:    slices.Concat(h.warnings, h.Warnings, d.describeStoppedFarms(h)),
-		HasVerdicts: true, Verdict: h.Verdict, Evidence: h.Reason, Pages: h.pageLines,
+		HasVerdicts: true, Verdict: h.Verdict, IsSlow: h.IsSlow(), Evidence: h.Reason, Pages: h.pageLines,
 	}, nil
 }
 

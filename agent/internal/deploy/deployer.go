@@ -21,6 +21,7 @@ import (
 	"backhand/agent/internal/process/component"
 	"backhand/agent/internal/process/statedir"
 	"backhand/agent/internal/process/upgrade"
+	"backhand/agent/internal/report/kinds"
 	"backhand/gossip"
 	"backhand/gossip/node"
 	"backhand/proxy"
@@ -55,6 +56,7 @@ type Options struct {
 	Peers   cluster.Peers
 	Origins *health.Origins
 	Pages   *pages.Component
+	Kinds   *kinds.Component
 	History *status.History
 	Started time.Time
 	// IsUpgrade says that this process replaces a running agent.
@@ -103,6 +105,7 @@ type Deployer struct {
 	stopped      chan struct{} // closed when Run has returned
 	checkers     sync.WaitGroup
 	observed     atomic.Pointer[node.Snapshot] // the last that observer has read
+	isObserving  atomic.Bool                   // observer is installed
 	announced    atomic.Pointer[Announcement]
 	mixedSince   atomic.Pointer[map[string]time.Time] // see trackMixedReleases
 	rebootsSince atomic.Pointer[map[string]time.Time] // see trackReboots
@@ -141,8 +144,9 @@ type deployment struct {
 	finishingSince time.Time // zero in other steps
 	measuredAt     time.Time // of the beat to which work belongs
 	work           Work
-	isChecking     bool   // checkOrigins is running
-	judgedRound    uint32 // for which runTrial was started
+	isChecking     bool            // checkOrigins is running
+	judgedRound    uint32          // for which runTrial was started
+	times          *kinds.Recorder // from the start of its turn until its trial; otherwise nil
 }
 
 func (h *deployment) covers(farm string) bool { return h.farm == "" || h.farm == farm }

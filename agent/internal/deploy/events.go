@@ -66,6 +66,9 @@ func (d *Deployer) addEvents(n *node.Node, before, now rollout.Deployment) {
 	wasJudged := before.Verdict != rollout.NoVerdict || before.Step == rollout.Checking
 	if wasJudged && before.Verdict != now.Verdict {
 		verdict = verdictEvents[now.Verdict]
+		if now.IsSlow {
+			verdict = "is slow"
+		}
 	}
 	if eventStep(now).String() != eventStep(before).String() {
 		step = describeStepEvent(before, now)

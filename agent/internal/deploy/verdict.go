@@ -35,12 +35,16 @@ func (d *Deployer) answerTrialQuery(q trial.Query) (trial.Report, error) {
 // observeReleases lets the proxy count requests while a deployment needs that.
 func (d *Deployer) observeReleases(s *node.Snapshot, now time.Time) {
 	defer d.observed.Store(s)
-	if d.observer.Update(s, now) {
+	d.isObserving.Store(d.observer.Update(s, now))
+	if d.IsObserving() {
 		d.opt.SetObserver(&d.observer)
 	} else {
 		d.opt.SetObserver(nil)
 	}
 }
+
+// IsObserving reports whether any host is being deployed, or has just been.
+func (d *Deployer) IsObserving() bool { return d.isObserving.Load() }
 
 // isObserved reports whether this agent's own observer knows the deployment's step.
 func (d *Deployer) isObserved(h *deployment) bool {
@@ -59,6 +63,12 @@ func (d *Deployer) runTrial(ctx context.Context, h *deployment, round uint32) {
 	// A front's own report replaces what this agent has seen of its requests.
 	received := map[node.ID]trial.Report{}
 	othersNeedRepair := false
+	d.mu.Lock()
+	times := h.times
+	h.times = nil
+	d.mu.Unlock()
+	defer times.Start()()
+	var resources resourceMeter
 	for d.continuesTrial(h, round) && pace.Sleep(ctx, pause) {
 		d.collectTrialReports(ctx, round, received)
 		now := time.Now()
@@ -70,6 +80,9 @@ func (d *Deployer) runTrial(ctx context.Context, h *deployment, round uint32) {
 		if othersNeedRepair && d.isPeerAboutToInstall(h) {
 			situation.OthersFailAll = true
 		}
+		farms, _ := d.listFarms(h.farm)
+		s := d.opt.Snapshot()
+		situation.Speed = trial.CompareSpeed(times.Recording(), resources.measure(s, farms, d.guard.Releases(s), now), now)
 		report := trial.Merge(slices.Collect(maps.Values(reports))...)
 		judgment := judge.Update(d.trimReport(h, report, situation), situation)
 		if judgment.Verdict == rollout.Good && d.isBlamedByStatus(h) {
@@ -86,14 +99,14 @@ func (d *Deployer) runTrial(ctx context.Context, h *deployment, round uint32) {
 	}
 }
 
-// isBlamedByStatus reports whether the status advises a rollback in one of h's farms, for a problem
-// that is younger than its release. An older one is what the release repairs. d.mu must not be held.
+// isBlamedByStatus reports whether the status advises a rollback in one of h's farms, for errors
+// that are younger than its release. Older ones are what the release repairs. d.mu must not be held.
 func (d *Deployer) isBlamedByStatus(h *deployment) bool {
 	farms, _ := d.listFarms(h.farm)
 	releases, self := d.guard.Releases(d.opt.Snapshot()), d.opt.Config().Node.Name
 	return slices.ContainsFunc(d.opt.Verdict().Causes, func(c status.Cause) bool {
 		own := slices.IndexFunc(releases, func(r status.Release) bool { return r.Farm == c.Farm && r.Member == self })
-		if c.Diagnosis != status.DiagnosisRelease || !c.Until.IsZero() || own < 0 || !slices.Contains(farms, c.Farm) {
+		if c.Diagnosis != status.DiagnosisRelease || c.IsSlowness || !c.Until.IsZero() || own < 0 || !slices.Contains(farms, c.Farm) {
 			return false
 		}
 		return slices.ContainsFunc(releases, func(r status.Release) bool {
@@ -222,10 +235,12 @@ func (d *Deployer) applyJudgment(h *deployment, round uint32, j rollout.Judgment
 	h.RecordJudgment(j)
 	d.commitStep()
 	log := d.logFor(h)
-	switch j.Verdict { // recordEvents logs a bad release
-	case rollout.Good:
+	switch { // recordEvents logs a bad release
+	case j.IsSlow:
+		log.Warn("the release is slow", "evidence", j.Reason)
+	case j.Verdict == rollout.Good:
 		log.Info("the release is good", "evidence", j.Reason)
-	case rollout.Thin:
+	case j.Verdict == rollout.Thin:
 		log.Info("the evidence about the release is thin", "evidence", j.Reason)
 	}
 }

@@ -25,6 +25,7 @@ type Deployment struct {
 	Verdict       Verdict
 	HasOwnVersion bool   // the program has changed the version, so that identifies the release
 	ServesMost    bool   // the release is Bad, but the other members are no better, and may deploy
+	IsSlow        bool   // see Judgment
 	Round         uint32 // identifies the trial
 	Needs
 }
@@ -43,7 +44,7 @@ const (
 	flagHoldsTurn
 	flagHasOwnVersion
 	_ // until 1.10
-	_ // reserved
+	flagSlow
 	flagServesMost
 	flagStandsIn
 )
@@ -57,7 +58,7 @@ func bitIf(isSet bool, bit byte) byte {
 
 func (d *Deployment) append(out []byte) []byte {
 	be := binary.BigEndian
-	flags := bitIf(d.InPlace, flagInPlace) | bitIf(d.ServesMost, flagServesMost) |
+	flags := bitIf(d.InPlace, flagInPlace) | bitIf(d.ServesMost, flagServesMost) | bitIf(d.IsSlow, flagSlow) |
 		bitIf(d.HoldsTurn, flagHoldsTurn) | bitIf(d.HasOwnVersion, flagHasOwnVersion) | bitIf(d.StandsIn, flagStandsIn)
 	out = append(be.AppendUint32(out, d.Scope), byte(d.Step), byte(d.Verdict), flags)
 	out = be.AppendUint64(be.AppendUint64(be.AppendUint64(out, d.Ticket), d.Token), d.Failure)
@@ -68,7 +69,7 @@ func parseDeployment(data []byte) Deployment {
 	be, flags := binary.BigEndian, data[6]
 	return Deployment{
 		Scope: be.Uint32(data), Step: Step(data[4]), Verdict: Verdict(data[5]),
-		InPlace: flags&flagInPlace != 0, StandsIn: flags&flagStandsIn != 0,
+		InPlace: flags&flagInPlace != 0, StandsIn: flags&flagStandsIn != 0, IsSlow: flags&flagSlow != 0,
 		HasOwnVersion: flags&flagHasOwnVersion != 0, ServesMost: flags&flagServesMost != 0,
 		Ticket: be.Uint64(data[7:]), Token: be.Uint64(data[15:]), Failure: be.Uint64(data[23:]),
 		Round: be.Uint32(data[31:]),

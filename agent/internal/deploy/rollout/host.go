@@ -185,6 +185,7 @@ func (h *Host) Announce() Deployment {
 		d.Verdict = h.Verdict
 		d.Round = h.round
 		d.Needs = h.judgment.Needs
+		d.IsSlow = h.IsSlow()
 	}
 	return d
 }

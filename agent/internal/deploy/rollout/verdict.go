@@ -23,6 +23,7 @@ type Judgment struct {
 	Verdict Verdict
 	Reason  string // for operators
 	Needs
+	IsSlow bool // a Good or Thin release takes clearly longer than the old one
 
 	// For a Bad release:
 	OthersServeMore   bool     // so clients are better off without it
@@ -62,6 +63,9 @@ func (h *Host) beginTrial() {
 }
 
 func (h *Host) beginRound() { h.round = max(uint32(h.newToken()), 1) }
+
+// IsSlow reports whether the verdict is that the release works, but is slow. A restart forgets that.
+func (h *Host) IsSlow() bool { return h.judgment.IsSlow && h.Verdict == h.judgment.Verdict }
 
 // holdsTurn reports whether a trial keeps other hosts from draining.
 func (h *Host) holdsTurn() bool { return h.Verdict == Pending && h.judgment.HoldsTurn }

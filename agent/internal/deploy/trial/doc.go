@@ -15,6 +15,7 @@
 //   - logins.go finds the calls that get 401 instead.
 //   - same_release.go keeps the hosts that run the release from excusing it.
 //   - coverage.go decides whether a release has served enough to be good.
+//   - speed.go compares its times with those of the old release.
 //   - service.go decides whether the other hosts serve more than a bad release.
 //
 // # Terms

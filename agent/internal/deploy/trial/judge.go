@@ -48,6 +48,7 @@ type Situation struct {
 	IsUnhealthy     bool // a health check of this host is failing
 	OthersUnhealthy bool // and so is that of all others
 	OthersFailAll   bool // the health of all others says that they serve no pages
+	Speed           Speed
 }
 
 // Judge follows the trial of one release. It is not safe for concurrent use.
@@ -105,7 +106,7 @@ func (j *Judge) Update(r Report, s Situation) rollout.Judgment {
 	d := j.findDoubt(s)
 	switch {
 	case d == nil:
-		return result
+		return j.judgeSpeed(result, s)
 	case s.Elapsed >= deadline:
 		if i := slices.IndexFunc(j.evidence.groups, j.evidence.hasOnlyFailed); i >= 0 {
 			j.fault = j.evidence.groups[i].newFault(!s.IsAlone)
@@ -119,6 +120,25 @@ func (j *Judge) Update(r Report, s Situation) rollout.Judgment {
 		Reason:  fmt.Sprintf("%s; the verdict takes at most %v", d.progress, deadline),
 		Needs:   rollout.Needs{HoldsTurn: true, Wanted: d.Wanted | result.Wanted},
 	}
+}
+
+// judgeSpeed completes the judgment of a release that fails nothing. One that seems slow gets the
+// whole wait to warm its caches.
+func (j *Judge) judgeSpeed(result rollout.Judgment, s Situation) rollout.Judgment {
+	switch {
+	case !s.Speed.IsSuspect, j.opt.Timeout < minSpeedBeats*j.opt.Beat:
+	case s.Elapsed < j.opt.Timeout:
+		return rollout.Judgment{
+			Verdict: rollout.Pending, Needs: rollout.Needs{HoldsTurn: true, Wanted: allPages},
+			Reason: fmt.Sprintf("some pages take longer than before, perhaps until the caches are warm; the verdict takes at most %v", j.opt.Timeout),
+		}
+	case s.Speed.Shortage != "": // without this host, the others would have even less
+		j.fault = &fault{reason: s.Speed.Slowness + "; " + s.Speed.Shortage}
+		return j.reviewBadRelease(s)
+	case s.Speed.Slowness != "":
+		result.IsSlow, result.Reason = true, s.Speed.Slowness+"; "+result.Reason
+	}
+	return result
 }
 
 // findClearFault applies the rules for a release that does clearly worse than the other hosts in

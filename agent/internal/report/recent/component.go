@@ -31,6 +31,8 @@ type Options struct {
 	Announce bool // the agent accepts no clients
 	Config   func() *config.Config
 	Peers    cluster.Peers
+	// OpenRequests is that method of the proxy.
+	OpenRequests func(limit int) ([]proxy.OpenRequest, int)
 }
 
 // Component keeps the data of 'backhand errors' and 'backhand top'. It deliberately adds none of it
@@ -47,6 +49,7 @@ func New(opt Options) *Component {
 	c := &Component{opt: opt}
 	cluster.Handle(opt.Peers, errorsMessage, c.answerErrors)
 	cluster.Handle(opt.Peers, topMessage, c.answerTop)
+	cluster.Handle(opt.Peers, openMessage, c.answerOpen)
 	return c
 }
 
@@ -93,8 +96,8 @@ func (c *Component) CollectErrors(ctx context.Context, q control.FailureQuery) (
 }
 
 // CollectTop returns the leading paths and clients of all fronts that can be reached.
-func (c *Component) CollectTop(ctx context.Context, q control.TopQuery) (control.TopReport, error) {
-	return MergeTop(q, collectReplies(ctx, &c.opt, topMessage, q, c.answerTop)), nil
+func (c *Component) CollectTop(ctx context.Context, q control.TopQuery) control.TopReport {
+	return MergeTop(q, collectReplies(ctx, &c.opt, topMessage, q, c.answerTop))
 }
 
 // collectReplies sends q to all agents that handle requests, and returns their replies by name.

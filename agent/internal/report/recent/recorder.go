@@ -13,7 +13,7 @@ import (
 	"backhand/proxy"
 )
 
-// Recorder holds one agent's data in about 2 MiB, whatever the traffic. It is safe for concurrent
+// Recorder holds one agent's data in about 2.5 MiB, whatever the traffic. It is safe for concurrent
 // use.
 type Recorder struct {
 	start    time.Time // stored times are relative to it

@@ -52,17 +52,21 @@ func (r *Recorder) Top(q control.TopQuery, now time.Time) TopAnswer {
 	t.advance(elapsed)
 	first := max(t.minute-int64(min(max(cmp.Or(q.Minutes, MaxMinutes), 1), MaxMinutes)), 0)
 	answer := TopAnswer{Seconds: (elapsed - time.Duration(first)*time.Minute).Seconds()}
+	clients := &t.clients
+	if q.ByUserAgent {
+		clients = &t.userAgents
+	}
 	var minutes []int
 	var total counts
 	for i := first; i <= t.minute; i++ {
 		m := int(i % numMinutes)
 		minutes = append(minutes, m)
 		total.add(t.totals[m])
-		answer.Estimated = answer.Estimated || t.isSampled[m] || t.paths.hasLost[m] || t.clients.hasLost[m]
+		answer.Estimated = answer.Estimated || t.isSampled[m] || t.paths.hasLost[m] || clients.hasLost[m]
 	}
 	answer.Total = total.row("")
 	answer.Paths = t.paths.rows(minutes)
-	answer.Clients = t.clients.rows(minutes)
+	answer.Clients = clients.rows(minutes)
 	return answer
 }
 

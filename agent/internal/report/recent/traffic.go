@@ -1,9 +1,11 @@
 package recent
 
 import (
+	"cmp"
 	"hash/maphash"
 	"math/bits"
 	"net/http"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -29,22 +31,22 @@ const (
 	numStrata          = clientErrorStratum + 1
 )
 
-// traffic counts requests by path and by client.
+// traffic counts requests by path, by client and by user agent.
 type traffic struct {
 	// Requests that are not sampled only read these fields.
 	sampleUntil atomic.Int64 // a time.Duration; intervals applies before it
 	intervals   [numStrata]atomic.Uint32
 
-	mu             sync.Mutex
-	minute         int64 // the current one, since the recorder's start
-	byStratum      [numStrata]uint32
-	totals         [numMinutes]counts
-	isSampled      [numMinutes]bool
-	paths, clients table
+	mu                         sync.Mutex
+	minute                     int64 // the current one, since the recorder's start
+	byStratum                  [numStrata]uint32
+	totals                     [numMinutes]counts
+	isSampled                  [numMinutes]bool
+	paths, clients, userAgents table
 }
 
 func (t *traffic) init() {
-	t.paths.seed, t.clients.seed = maphash.MakeSeed(), maphash.MakeSeed()
+	t.paths.seed, t.clients.seed, t.userAgents.seed = maphash.MakeSeed(), maphash.MakeSeed(), maphash.MakeSeed()
 }
 
 // add counts a request that ended at now, unless sampling skips it.
@@ -119,7 +121,7 @@ func pathStratum(target string, now time.Duration) int {
 }
 
 func (t *traffic) addSample(o *proxy.Outcome, sample counts, stratum int, now time.Duration) {
-	var pathBuf, clientBuf [maxKeyBytes]byte
+	var pathBuf, clientBuf, userAgentBuf [maxKeyBytes]byte
 	host, path := splitTarget(o.Host, o.Target)
 	pathKey, clientKey := appendPathGroup(pathBuf[:0], host, path), clientBuf[:0]
 	if client := node.ClientOf(o.Client); client.IsValid() && !client.IsSingleIP() {
@@ -127,6 +129,7 @@ func (t *traffic) addSample(o *proxy.Outcome, sample counts, stratum int, now ti
 	} else {
 		clientKey = client.Addr().AppendTo(clientKey)
 	}
+	userAgentKey := appendEscaped(userAgentBuf[:0], shortenUserAgent(o.UserAgent))
 
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -134,6 +137,7 @@ func (t *traffic) addSample(o *proxy.Outcome, sample counts, stratum int, now ti
 	m := int(t.minute % numMinutes)
 	t.paths.add(pathKey, m, sample)
 	t.clients.add(clientKey, m, sample)
+	t.userAgents.add(userAgentKey, m, sample)
 	t.totals[m].add(sample)
 	t.byStratum[stratum] += sample.requests
 	interval := min(t.byStratum[stratum]/requestsPerStep, maxSampleInterval)
@@ -144,6 +148,15 @@ func (t *traffic) addSample(o *proxy.Outcome, sample counts, stratum int, now ti
 		t.isSampled[m] = true
 		t.sampleUntil.Store((t.minute + 1) * int64(time.Minute))
 	}
+}
+
+// shortenUserAgent leaves out the browser that a robot imitates before it gives its own name.
+func shortenUserAgent(text string) string {
+	if _, robot, ok := strings.Cut(text, "compatible; "); ok {
+		name, _, _ := strings.Cut(robot, ")")
+		return name
+	}
+	return cmp.Or(strings.TrimPrefix(text, "Mozilla/5.0 "), "(none)")
 }
 
 // advance makes the minute of now the current one, and forgets the minutes that have expired.
@@ -157,6 +170,7 @@ func (t *traffic) advance(now time.Duration) {
 		t.totals[m], t.isSampled[m] = counts{}, false
 		t.paths.clearMinute(m)
 		t.clients.clearMinute(m)
+		t.userAgents.clearMinute(m)
 	}
 	t.minute, t.byStratum = minute, [numStrata]uint32{}
 	for i := range t.intervals {

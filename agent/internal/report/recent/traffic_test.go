@@ -189,7 +189,7 @@ func TestMemoryIsFixed(t *testing.T) {
 	for c := range r.failures {
 		size += cap(r.failures[c].slots) * int(unsafe.Sizeof(failureSlot{}))
 	}
-	if size > 2<<20 {
+	if size > 5<<19 {
 		t.Errorf("a recorder has %d bytes, more than reference/limits.md says", size)
 	}
 	for _, status := range []int{200, 404, 500} {

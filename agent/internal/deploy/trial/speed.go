@@ -1,0 +1,229 @@
+package trial
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"backhand/agent/internal/report/kinds"
+	"backhand/status"
+	"backhand/status/history"
+)
+
+// A release's times are compared with those of the same host before it, kind by kind, so unequal
+// hosts do not matter. Whatever else has changed must not explain the difference:
+//
+//   - The hosts with the old release show how much slower everything has become meanwhile.
+//   - A host that gets more requests, as when the next one drains, is allowed the delay of a queue.
+//   - The first third of the pages warms the caches, and the rest must not be getting quicker.
+//   - Where a cache may have held the pages, only repeated URLs count.
+const (
+	// minColdPages are left out even if they are more than a third.
+	minColdPages = 2
+	// minSpeedBeats is the shortest trial in which the caches can have become warm.
+	minSpeedBeats = 15
+	// A kind was probably cached if it took at most cachedTime, or if its logarithms varied as much
+	// as hits and misses do.
+	cachedTime, cachedVariance = 20 * time.Millisecond, 1
+	// minRepeats that are quick show that slow first requests have only missed a cache.
+	minRepeats = 2
+	// maxUsualLoad bounds the share of a host that counts as busy, because a learned capacity is rough.
+	maxUsualLoad = 0.7
+	// A release needs overloadFactor times what the hosts have before it is bad.
+	overloadFactor = 1.1
+)
+
+// Resources describes what a host and its farm have. CPUs are in units of the host's own.
+type Resources struct {
+	Capacity     float64 // of this host, in requests at once
+	FarmCapacity float64 // of all hosts
+	// IsCapacityKnown says that it is configured, or that requests are queuing for it.
+	IsCapacityKnown bool
+	Working         float64 // the mean number of requests at this host
+
+	CPUs, FarmCPUs float64 // the latter is 0 unless all hosts' are known
+	UsedCPUs       float64 // by this host's requests
+
+	// HasOtherWork says that other work has slowed this host, or one that serves no site.
+	HasOtherWork bool
+	// Released has the other hosts that may run the release too.
+	Released []string
+}
+
+// Speed is the result of comparing the times of a release.
+type Speed struct {
+	IsSuspect bool   // some kind seems slower, so more pages are needed
+	Slowness  string // describes the kinds that are clearly slower; "" if none is
+	Shortage  string // why all hosts together could not carry the visitors with it; "" if they could
+}
+
+// kindTimes holds the times of one kind with the new release.
+type kindTimes struct {
+	kind                 history.Kind
+	before               kinds.Usual
+	all, firsts, repeats kinds.Times // see kinds.Sample.IsRepeat
+	mayBeCold            bool        // some kind shows a cold cache
+	explained            float64     // the factor by which it may be slower for other reasons
+}
+
+// expected returns the times that the old release would have now.
+func (k *kindTimes) expected() kinds.Times { return k.before.Slowed(k.explained) }
+
+// counted returns the times that no cold cache explains.
+func (k *kindTimes) counted() kinds.Times {
+	if k.mayBeCold || k.before.LogMean() <= math.Log(cachedTime.Seconds()) || k.before.Variance() >= cachedVariance {
+		return k.repeats
+	}
+	return k.all
+}
+
+// showsColdCache reports whether only the first request for each URL is slow.
+func (k *kindTimes) showsColdCache() bool {
+	return k.repeats.Count >= minRepeats && k.firsts.Count > 0 && k.firsts.SeemsSlower(k.expected()) && k.firsts.SeemsSlower(k.repeats) &&
+		!k.repeats.SeemsSlower(k.expected())
+}
+
+// CompareSpeed compares the times of a release with those before it.
+func CompareSpeed(r kinds.Recording, res Resources, now time.Time) (s Speed) {
+	warm := r.Own[min(max(len(r.Own)/3, minColdPages), len(r.Own)):]
+	if len(warm) == 0 || res.HasOtherWork {
+		return s
+	}
+	var slow, suspects []*kindTimes
+	var pool, poolBefore kinds.Times // of all kinds, in case each is too rare to tell
+	for _, k := range sumByKind(r, warm, res, now) {
+		t, expected := k.counted(), k.expected()
+		if t.Count == 0 {
+			continue
+		}
+		if t.IsClearlySlower(expected) {
+			slow = append(slow, k)
+		}
+		if t.SeemsSlower(expected) {
+			suspects = append(suspects, k)
+			s.IsSuspect = s.IsSuspect || t.Count >= minRepeats
+		}
+		pool.Add(t.RelativeTo(expected))
+		poolBefore.Add(expected.RelativeTo(expected))
+	}
+	if len(slow) == 0 && len(suspects) > 0 && pool.IsClearlySlower(poolBefore) {
+		slow, s.IsSuspect = suspects, true
+	}
+	if len(slow) > 0 && !isWarmingUp(r, warm) {
+		s.Slowness, s.Shortage = describeSlowness(slow), findShortage(r, slow, res)
+	}
+	return s
+}
+
+// sumByKind returns the times of the warm pages, the kind with the most time first.
+func sumByKind(r kinds.Recording, warm []kinds.Sample, res Resources, now time.Time) []*kindTimes {
+	byKind := map[history.Kind]*kindTimes{}
+	for _, s := range warm {
+		k := cmp.Or(byKind[s.Kind], &kindTimes{kind: s.Kind, before: r.Before[s.HostKind]})
+		k.all.Add(s.Times)
+		if s.IsRepeat {
+			k.repeats.Add(s.Times)
+		} else {
+			k.firsts.Add(s.Times)
+		}
+		byKind[s.Kind] = k
+	}
+	others := map[history.Kind]kinds.Times{}
+	var allOthers kinds.Times
+	for _, s := range r.Others {
+		if !s.At.Before(warm[0].At) && !slices.Contains(res.Released, s.Host) {
+			sum, t := others[s.Kind], s.RelativeTo(r.Before[s.HostKind].Times)
+			sum.Add(t)
+			allOthers.Add(t)
+			others[s.Kind] = sum
+		}
+	}
+	queuing := explainByLoad(r, warm, res.Capacity, now)
+	for kind, k := range byKind {
+		k.explained = queuing
+		if t := others[kind]; t.Count >= minRepeats {
+			k.explained *= math.Exp(max(t.LogMean(), 0))
+		} else if allOthers.Count > 0 {
+			k.explained *= math.Exp(max(allOthers.LogMean(), 0))
+		}
+	}
+	all := slices.SortedFunc(maps.Values(byKind), func(a, b *kindTimes) int {
+		return cmp.Or(cmp.Compare(b.all.Seconds, a.all.Seconds), cmp.Compare(a.kind.Name, b.kind.Name))
+	})
+	isCold := slices.ContainsFunc(all, (*kindTimes).showsColdCache)
+	for _, k := range all {
+		k.mayBeCold = isCold
+	}
+	return all
+}
+
+// explainByLoad returns how much slower the old release would be at the present rate of requests. A
+// single worker has the worst case, in which times grow as its idle share shrinks.
+func explainByLoad(r kinds.Recording, warm []kinds.Sample, capacity float64, now time.Time) float64 {
+	const minIdleShare = 0.02
+	var usualWork, work, count float64
+	for k, u := range r.Before {
+		if k.Host == r.Self {
+			usualWork += u.Rate * u.Mean()
+		}
+	}
+	for _, s := range warm {
+		work, count = work+s.Count*r.Before[s.HostKind].Mean(), count+s.Count
+	}
+	work /= max(now.Sub(warm[0].At).Seconds(), 1) * (1 + 1/math.Sqrt(count)) // less its noise
+	capacity = max(capacity, usualWork/maxUsualLoad, 1)
+	return max((1-usualWork/capacity)/max(1-work/capacity, minIdleShare), 1)
+}
+
+// isWarmingUp reports whether the second half of the pages was clearly quicker than the first.
+func isWarmingUp(r kinds.Recording, warm []kinds.Sample) bool {
+	const minFactor, marginShare = 1.2, 0.8 // in doubt, it is
+	var halves [2]kinds.Times
+	for i, s := range warm {
+		halves[2*i/len(warm)].Add(s.RelativeTo(r.Before[s.HostKind].Times))
+	}
+	return halves[0].LogMean()-halves[1].LogMean() > max(math.Log(minFactor), marginShare*halves[0].Margin(halves[1]))
+}
+
+func describeSlowness(slow []*kindTimes) string {
+	var clauses []string
+	for _, k := range slow[:min(len(slow), maxNamedPages)] {
+		label := status.KindCost{Name: k.kind.Name}
+		if slices.ContainsFunc(slow, func(o *kindTimes) bool { return o.kind.Site != k.kind.Site }) {
+			label.Site = k.kind.Site
+		}
+		clauses = append(clauses, fmt.Sprintf("%s takes %s instead of %s",
+			label.Label(), status.FormatLatency(k.counted().Mean()), status.FormatLatency(k.before.Mean())))
+	}
+	return strings.Join(clauses, ", and ")
+}
+
+// findShortage says what all hosts together would lack if they served the visitors from before the
+// deployment with the new release, or returns "". In doubt, a kind counts as no slower.
+func findShortage(r kinds.Recording, slow []*kindTimes, res Resources) string {
+	const busyCPUShare = 0.7
+	factors := map[history.Kind]float64{}
+	for _, k := range slow {
+		factors[k.kind] = k.counted().LeastFactor(k.expected())
+	}
+	workers := 0.0
+	for k, u := range r.Before {
+		if own := r.Before[kinds.HostKind{Host: r.Self, Kind: k.Kind}]; own.Count >= kinds.MinCount {
+			workers += u.Rate * own.Mean() * max(factors[k.Kind], 1)
+		}
+	}
+	cpus := workers * min(res.UsedCPUs/res.Working, 1)
+	const text = "with it, the present visitors would need about %.1f %s, and all hosts together have %.1f"
+	switch {
+	case res.FarmCPUs > 0 && cpus > overloadFactor*res.FarmCPUs:
+		return fmt.Sprintf(text, cpus, "CPUs", res.FarmCPUs)
+	case res.CPUs > 0 && res.UsedCPUs >= busyCPUShare*res.CPUs: // its workers mostly wait for those
+	case res.IsCapacityKnown && workers > overloadFactor*res.FarmCapacity:
+		return fmt.Sprintf(text, workers, "workers", res.FarmCapacity)
+	}
+	return ""
+}
