@@ -60,6 +60,21 @@ func TestMomentShowsTheMapAsItWas(t *testing.T) {
 	wantNoTexts(t, "the page for an invalid time", getPage(s, "?when=-1&period=1y"), "as it was:", "1y")
 }
 
+func TestPageShowsOnlyCommonKindsAsText(t *testing.T) {
+	s := status.NewSimCluster(3).SetPages(60, 0, 0).Advance(20)
+	wantNoTexts(t, "the page without kinds", getPage(s, ""), `id="costs"`)
+	s.Info.History.AddCosts(history.Costs{
+		{Farm: "web", Name: "/<marquee>"}:   {Pages: 30, Millis: 7500, IsCommon: true},
+		{Farm: "web", Name: "/invitations"}: {Pages: 10, Millis: 2500},
+	})
+	s.Advance(120)
+	for _, query := range []string{"", "?period=24h", "?farm=web"} {
+		text := getPage(s, query)
+		status.WantTexts(t, "the page "+query, text, "&lt;marquee&gt;", "<td>75%</td><td>30</td><td>250 ms</td>", "Others")
+		wantNoTexts(t, "the page "+query, text, "<marquee>", "invitations")
+	}
+}
+
 func TestYoungHistoryFillsTheWidth(t *testing.T) {
 	s := newSlowNight()
 	for _, period := range []time.Duration{24 * time.Hour, 30 * 24 * time.Hour} {

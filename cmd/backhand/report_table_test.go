@@ -7,6 +7,7 @@ import (
 	"unicode/utf8"
 
 	"backhand/agent/control"
+	"backhand/status"
 )
 
 func TestPrintErrorReport(t *testing.T) {
@@ -57,7 +58,10 @@ func TestErrorsAndTopFitAndEscapeUntrustedText(t *testing.T) {
 	f.Hops = []control.Failure{f}
 	rows := []control.TopRow{{Name: bad, Requests: 1 << 40, Errors: 1 << 40, Timed: 1, Mean: 1e9, Max: 1e9}}
 	var out strings.Builder
-	out.WriteString(formatTopReport(control.TopReport{Estimated: true, Total: rows[0], Busiest: rows, Clients: rows, Hosts: hosts}))
+	costs := status.Costs{Version: bad, ReleasedAt: time.Now(), Kinds: []status.KindCost{{Name: bad, Site: bad, SlowHost: bad, Pages: 1 << 40}}}
+	out.WriteString(formatTop(control.TopReport{Estimated: true, Total: rows[0], Busiest: rows, Clients: rows, Hosts: hosts, Costs: costs}))
+	open := []control.OpenRequest{{Age: 1e6, Method: bad, URL: bad, WaitsFor: bad, Member: bad, Client: bad}}
+	out.WriteString(formatOpenReport(control.OpenReport{Requests: open, Total: 2, Hosts: hosts}))
 	for _, failures := range [][]control.Failure{nil, {f}} {
 		for _, inFull := range []bool{false, true} {
 			if err := printErrorReport(&out, control.FailureReport{Failures: failures, Hosts: hosts}, inFull, time.Now()); err != nil {
@@ -72,6 +76,23 @@ func TestErrorsAndTopFitAndEscapeUntrustedText(t *testing.T) {
 	}
 	if !strings.Contains(out.String(), "~1099511627776") {
 		t.Errorf("the estimate is not marked:\n%s", &out)
+	}
+}
+
+func TestFormatCosts(t *testing.T) {
+	now := time.Date(2026, 3, 4, 15, 0, 0, 0, time.UTC)
+	costs := status.Costs{Seconds: 7200, Version: "v42", ReleasedAt: now.Add(-time.Hour), Kinds: []status.KindCost{
+		{Name: "/*/", Share: 0.6, Pages: 17280, Mean: 0.25, MeanBefore: 0.155, SlowHost: "www2", SlowFactor: 2},
+		{Share: 0.4, Pages: 32000, Mean: 0.09},
+	}}
+	const want = `Since 2026-03-03 15:00, the servers have worked for 2 h 0 min. MEAN is since v42 of 14:00, and
+BEFORE is before it.
+
+KIND OF PAGE  TIME  REQUESTS     MEAN  BEFORE  SLOWER ON
+/*/            60%     17280   250 ms  155 ms  www2, 2.0 times
+Others         40%     32000  90.0 ms       -  -`
+	if got := strings.Join(formatCosts(costs, now.Add(-24*time.Hour), now), "\n"); got != want {
+		t.Errorf("got:\n%s", got)
 	}
 }
 
