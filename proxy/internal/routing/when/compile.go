@@ -194,7 +194,7 @@ func (c *compiler) compileComparison(p scopedNode, n *ast.BinaryNode, want bool)
 		return o.compare(func(s string) bool { return set[s] }, pattern, want)
 	case op == "matches":
 		pattern := c.stringLiteral(right)
-		re, err := regexp.Compile(pattern)
+		re, err := CompileRegexp(pattern)
 		if err != nil {
 			c.errorf(right, "%v", err)
 		}

@@ -54,7 +54,7 @@ func (r *RouteRegex) requireMatch(operand, pattern string) (*regexp.Regexp, erro
 	if len(pattern) > when.MaxLength {
 		return nil, fmt.Errorf("it has %d bytes: the maximum is %d", len(pattern), when.MaxLength)
 	}
-	re, err := regexp.Compile(pattern)
+	re, err := when.CompileRegexp(pattern)
 	if err != nil {
 		return nil, fmt.Errorf("%w: use RE2 syntax, which has no lookaround or backreferences", err)
 	}
