@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"backhand/proxy/internal/message/urlpath"
+	"backhand/proxy/internal/routing/when"
 )
 
 // pathIndex holds the routes of one port and host, so that a lookup tests only the routes whose
@@ -21,7 +22,50 @@ type pathIndex struct {
 type pathNode struct {
 	parent            *pathNode
 	children          map[string]*pathNode // by the next segment
-	denyRules, others []*Route
+	denyRules, others routeList
+}
+
+// routeList holds routes in order of precedence.
+type routeList struct {
+	routes     []*Route
+	conditions *when.Index // of routes; nil if they are few
+}
+
+// minIndexedRoutes is about the number of conditions that take as long as a search of their index.
+const minIndexedRoutes = 16
+
+// visit calls yield with each route whose condition may hold, and returns false if yield does.
+func (l *routeList) visit(s *routeSearch, yield func(*Route) bool) bool {
+	if l.conditions != nil && !s.prefixOnly {
+		s.req.Path = s.pathNoParams
+		return l.conditions.Visit(s.req, func(i int) bool { return yield(l.routes[i]) })
+	}
+	for _, r := range l.routes {
+		if !yield(r) {
+			return false
+		}
+	}
+	return true
+}
+
+// indexConditions completes a node and its descendants, once all routes have been added.
+func (n *pathNode) indexConditions() {
+	for _, l := range [...]*routeList{&n.denyRules, &n.others} {
+		var conditions []*when.Condition
+		count := 0
+		for _, r := range l.routes {
+			conditions = append(conditions, r.when)
+			if r.when != nil {
+				count++
+			}
+		}
+		if count >= minIndexedRoutes {
+			l.conditions = when.NewIndex(conditions)
+		}
+	}
+	for _, child := range n.children {
+		child.indexConditions()
+	}
 }
 
 // add adds a route. Routes must be added in order of precedence.
@@ -41,17 +85,17 @@ func (ix *pathIndex) add(r *Route) {
 		n = n.children[segment]
 	}
 	if r.isDenyRule {
-		n.denyRules = append(n.denyRules, r)
+		n.denyRules.routes = append(n.denyRules.routes, r)
 	} else {
-		n.others = append(n.others, r)
+		n.others.routes = append(n.others.routes, r)
 	}
 }
 
-// visit calls yield with each route that may match a path without parameters, in order of
-// precedence, until yield returns false.
-func (ix *pathIndex) visit(path string, yield func(*Route) bool) {
+// visit calls yield with each route that may match, in order of precedence, until yield returns
+// false.
+func (ix *pathIndex) visit(s *routeSearch, yield func(*Route) bool) {
 	longest := &ix.root
-	for rest := strings.TrimPrefix(path, "/"); rest != "" && longest.children != nil; {
+	for rest := strings.TrimPrefix(s.pathNoParams, "/"); rest != "" && longest.children != nil; {
 		var segment string
 		segment, rest, _ = strings.Cut(rest, "/")
 		child := longest.children[segment]
@@ -61,22 +105,22 @@ func (ix *pathIndex) visit(path string, yield func(*Route) bool) {
 		longest = child
 	}
 	unindexed := ix.unindexed
-	for _, denyRules := range [...]bool{true, false} {
-		for n := longest; n != nil; n = n.parent {
-			list := n.others
-			if denyRules {
-				list = n.denyRules
+	merge := func(r *Route) bool {
+		for ; len(unindexed) > 0 && unindexed[0].rank < r.rank; unindexed = unindexed[1:] {
+			if !yield(unindexed[0]) {
+				return false
 			}
-			for _, r := range list {
-				for ; len(unindexed) > 0 && unindexed[0].rank < r.rank; unindexed = unindexed[1:] {
-					if !yield(unindexed[0]) {
-						return
-					}
-				}
-				if !yield(r) {
-					return
-				}
-			}
+		}
+		return yield(r)
+	}
+	for n := longest; n != nil; n = n.parent {
+		if len(n.denyRules.routes) > 0 && !n.denyRules.visit(s, merge) {
+			return
+		}
+	}
+	for n := longest; n != nil; n = n.parent {
+		if !n.others.visit(s, merge) {
+			return
 		}
 	}
 	for _, r := range unindexed {

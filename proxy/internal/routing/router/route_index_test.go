@@ -70,11 +70,27 @@ func drawOddRoutes(t *rapid.T, list []route.Route) *Routes {
 	return tableWith(t, list...).Routes
 }
 
+// withManyConditions returns the routes of rs, and enough copies with unmet conditions for an index.
+func withManyConditions(rs *Routes) (list []route.Route) {
+	for i, r := range rs.all {
+		for j := range minIndexedRoutes {
+			other := r.Route
+			other.Name, other.When = fmt.Sprint(i, "-", j), fmt.Sprintf(`path contains "unmet%d-%d"`, i, j)
+			list = append(list, other)
+		}
+		list = append(list, r.Route)
+	}
+	return list
+}
+
 func TestRouteIndexMatchesLinearSearch(t *testing.T) {
 	t.Parallel()
 	chain := emptyChain(t)
 	rapid.Check(t, func(t *rapid.T) {
 		rs := drawOddRoutes(t, drawRoutes(t, chain))
+		if rapid.Bool().Draw(t, "indexed conditions") {
+			rs = tableWith(t, withManyConditions(rs)...).Routes
+		}
 		for range 30 {
 			s := routeSearch{
 				port: rapid.SampledFrom([]uint16{80, 443}).Draw(t, "port"),
@@ -130,46 +146,54 @@ func TestScopeIndexMatchesPairwiseComparison(t *testing.T) {
 	})
 }
 
-// manyRoutes returns n routes that differ in their path or host, and a request for the last one.
-func manyRoutes(tb testing.TB, n int, byHost bool) (rs *Routes, host, path string) {
+// manyRoutes returns n routes that differ in one way, and a search for the last one.
+func manyRoutes(tb testing.TB, n int, way string) (*Routes, routeSearch) {
 	list, chain := make([]route.Route, n), emptyChain(tb)
+	s := routeSearch{host: "example.com", pathNoParams: fmt.Sprintf("/app/%04d/index.html", n-1), req: new(when.Request)}
 	for i := range list {
-		list[i] = route.Route{Path: fmt.Sprintf("/app/%04d", i), Farm: "web", Chain: chain}
-		host, path = "example.com", list[i].Path+"/index.html"
-		if byHost {
-			host = fmt.Sprintf("%04d.example.com", i)
-			list[i].Host, list[i].Path = []string{host}, "/"
+		list[i] = route.Route{Farm: "web", Chain: chain}
+		switch way {
+		case "paths":
+			list[i].Path = fmt.Sprintf("/app/%04d", i)
+		case "hosts":
+			s.host = fmt.Sprintf("%04d.example.com", i)
+			list[i].Host = []string{s.host}
+		case "patterns":
+			list[i].PathRegex = fmt.Sprintf(`^/app/%04d/\w+\.html$`, i)
 		}
 	}
 	rs, err := Compile(list, nil)
 	if err != nil {
 		tb.Fatal(err)
 	}
-	return rs, host, path
+	return rs, s
 }
 
 func TestLookupTestsOnlyRoutesOnThePath(t *testing.T) {
-	rs, host, path := manyRoutes(t, 5000, false)
-	tested := 0
-	rs.anyPort.anyHost.visit(path, func(*Route) bool { tested++; return true })
-	if tested != 1 {
-		t.Errorf("%d routes were tested, want 1", tested)
-	}
-	buf := make(Matches, 4)
-	if n := testing.AllocsPerRun(10, func() { rs.find(buf, routeSearch{host: host}, path, 0) }); n != 0 {
-		t.Errorf("a lookup allocates %v times", n)
+	for _, way := range []string{"paths", "patterns"} {
+		rs, s := manyRoutes(t, 5000, way)
+		tested := 0
+		rs.anyPort.anyHost.visit(&s, func(*Route) bool { tested++; return true })
+		if tested != 1 {
+			t.Errorf("%s: %d routes were tested, want 1", way, tested)
+		}
+		buf := make(Matches, 4)
+		// The race detector makes regexp allocate when it runs, so no route matches here.
+		if n := testing.AllocsPerRun(10, func() { rs.find(buf, s, "/app/0001", 0) }); n != 0 {
+			t.Errorf("%s: a lookup allocates %v times", way, n)
+		}
 	}
 }
 
 func BenchmarkFindRoute(b *testing.B) {
-	for _, kind := range []string{"paths", "hosts"} {
+	for _, kind := range []string{"paths", "hosts", "patterns"} {
 		for _, n := range []int{5, 50, 500, 5000} {
 			b.Run(fmt.Sprint(kind, "/", n), func(b *testing.B) {
-				rs, host, path := manyRoutes(b, n, kind == "hosts")
+				rs, s := manyRoutes(b, n, kind)
 				buf := make(Matches, 4)
 				b.ReportAllocs()
 				for b.Loop() {
-					if rs.find(buf, routeSearch{host: host}, path, 0).Terminal() == nil {
+					if rs.find(buf, s, s.pathNoParams, 0).Terminal() == nil {
 						b.Fatal("no route")
 					}
 				}

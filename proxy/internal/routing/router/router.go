@@ -72,6 +72,10 @@ func Compile(list []route.Route, newFarm FarmFactory) (*Routes, error) {
 			rs.byPort[port].add(rt)
 		}
 	}
+	rs.anyPort.indexConditions()
+	for _, hs := range rs.byPort {
+		hs.indexConditions()
+	}
 	rs.prepareDestinations()
 	return rs, nil
 }
@@ -107,6 +111,15 @@ func (hs *hostRoutes) add(r *Route) {
 		default:
 			hs.exact[h] = cmp.Or(hs.exact[h], &pathIndex{})
 			hs.exact[h].add(r)
+		}
+	}
+}
+
+func (hs *hostRoutes) indexConditions() {
+	hs.anyHost.root.indexConditions()
+	for _, byHost := range [...]map[string]*pathIndex{hs.exact, hs.wildcard} {
+		for _, ix := range byHost {
+			ix.root.indexConditions()
 		}
 	}
 }
@@ -176,7 +189,7 @@ func (s *routeSearch) appendMatches(ls Matches, ix *pathIndex) Matches {
 	if s.done || ix == nil {
 		return ls
 	}
-	ix.visit(s.pathNoParams, func(r *Route) bool {
+	ix.visit(s, func(r *Route) bool {
 		if !s.selects(r) || slices.Contains(ls, r) || (r.isDenyRule && s.hasException(r, ix)) {
 			return true
 		}
@@ -199,7 +212,7 @@ func (s *routeSearch) selects(r *Route) bool {
 // rule.
 func (s *routeSearch) hasException(denyRule *Route, ix *pathIndex) bool {
 	var r *Route
-	ix.visit(s.pathNoParams, func(o *Route) bool {
+	ix.visit(s, func(o *Route) bool {
 		if o.isTerminal && !o.isDenyRule && s.selects(o) {
 			r = o
 		}
