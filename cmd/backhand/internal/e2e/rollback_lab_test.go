@@ -54,6 +54,14 @@ func testUpgradeAndRollback(t *testing.T, oldDeb, newDeb debPackage) {
 		})
 	}
 
+	addUnknownSetting := `sed -i '/^\[node\]/a rack = "r1"' ` + packagedConfig
+	removeUnknownSetting := "sed -i /^rack/d " + packagedConfig
+	c.step("try to upgrade with a setting that the current version rejects", func() {
+		c.www1.run(addUnknownSetting)
+		c.www1.install(newDeb, "rack", "* WARNING: backhand WAS NOT UPGRADED.")
+		c.www1.run(removeUnknownSetting)
+	})
+
 	// lb1 changes its version while lb2 still has the route's former name. It follows the commands
 	// of lb2 only if it has kept that name.
 	renameRoute(c.lb1, "shop")
@@ -74,11 +82,11 @@ func testUpgradeAndRollback(t *testing.T, oldDeb, newDeb debPackage) {
 	})
 
 	c.step("try to roll back with a setting that the previous release rejects", func() {
-		c.www1.run(`sed -i '/^\[node\]/a rack = "r1"' ` + packagedConfig)
+		c.www1.run(addUnknownSetting)
 		c.www1.install(oldDeb, "rack", "The old agent is still serving")
 	})
 	c.step("remove the setting", func() {
-		c.www1.run("sed -i /^rack/d " + packagedConfig + "; backhand upgrade")
+		c.www1.run(removeUnknownSetting + "; backhand upgrade")
 		c.www1.version = oldDeb.version
 	})
 	renameRoute(c.lb1, "store")
@@ -103,6 +111,11 @@ func testUpgradeAndRollback(t *testing.T, oldDeb, newDeb debPackage) {
 		for _, h := range c.hosts {
 			c.Heal(h.Number)
 		}
+	})
+	c.step("upgrade a stopped host whose file the current version rejects", func() {
+		c.www1.run("systemctl disable --now backhand.service")
+		c.www1.run(addUnknownSetting)
+		c.www1.install(newDeb, "rack", "REJECTS ITS FILES")
 	})
 }
 
