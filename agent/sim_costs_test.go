@@ -109,7 +109,7 @@ func TestSimulatedReleasesAreComparedByTime(t *testing.T) {
 		t.Run(fmt.Sprint(hosts, " hosts"), func(t *testing.T) {
 			t.Parallel()
 			simulate(t, 1, func(c *simCluster) {
-				s := c.startTimedSite(hosts, int64(120*hosts))
+				s := c.startTimedSite(hosts, int64(90*hosts))
 				for _, release := range []struct {
 					version, want string
 					delay         time.Duration
@@ -141,15 +141,21 @@ func TestSimulatedReleasesAreComparedByTime(t *testing.T) {
 func TestSimulatedReleaseThatTheHostsCannotCarryIsBad(t *testing.T) {
 	lab.Long(t)
 	t.Parallel()
-	simulate(t, 1, func(c *simCluster) {
-		s := c.startTimedSite(3, 20*60) // they keep 3 of 12 workers busy
-		time.Sleep(3 * time.Minute)
-		all := s.releaseWithDelay("v2", time.Second)
-		err := s.wait(all...)
-		if !strings.Contains(fmt.Sprint(err), "the present visitors would need about") {
-			t.Fatalf("got %v, after %s", err, &all[0].output)
-		}
-		s.wantRuns(1, all...)
-		s.must(s.wait(s.releaseWithDelay("v1", 0)...))
-	})
+	// Without a capacity, the others may relieve the first host before its workers show.
+	for setting, maxRuns := range map[string]int{"capacity = 4\n": 1, "": 2} {
+		simulate(t, 1, func(c *simCluster) {
+			s := c.startTimedSite(3, 20*60) // they keep 3 of 12 workers busy
+			for _, h := range s.members {
+				h.reload(strings.Replace(h.settings, "[[serve]]\n", "[[serve]]\n"+setting, 1))
+			}
+			time.Sleep(3 * time.Minute)
+			all := s.releaseWithDelay("v2", time.Second)
+			err := s.wait(all...)
+			ran := slices.DeleteFunc(slices.Clone(all), func(d *simDeploy) bool { return !d.ran.Load() })
+			if !strings.Contains(fmt.Sprint(err), "the present visitors would need about") || len(ran) > maxRuns {
+				t.Fatalf("with %q: got %v on %d hosts, after %s", setting, err, len(ran), &all[0].output)
+			}
+			s.must(s.wait(s.releaseWithDelay("v1", 0)...))
+		})
+	}
 }

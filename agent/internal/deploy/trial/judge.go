@@ -113,7 +113,7 @@ func (j *Judge) Update(r Report, s Situation) rollout.Judgment {
 			return j.reviewBadRelease(s)
 		}
 		result.Verdict, result.Reason = rollout.Thin, d.reason+", which is too little to tell"
-		return result
+		return j.judgeSpeed(result, s) // a slow release often has an open request
 	}
 	return rollout.Judgment{
 		Verdict: rollout.Pending,
@@ -122,8 +122,8 @@ func (j *Judge) Update(r Report, s Situation) rollout.Judgment {
 	}
 }
 
-// judgeSpeed completes the judgment of a release that fails nothing. One that seems slow gets the
-// whole wait to warm its caches.
+// judgeSpeed completes the judgment of a release that is not known to fail. One that seems slow
+// gets the whole wait to warm its caches.
 func (j *Judge) judgeSpeed(result rollout.Judgment, s Situation) rollout.Judgment {
 	switch {
 	case !s.Speed.IsSuspect, j.opt.Timeout < minSpeedBeats*j.opt.Beat:

@@ -395,3 +395,12 @@ func TestRateLimitCountsOnlyIfTheOthersHaveNone(t *testing.T) {
 		}
 	}
 }
+
+func TestDoubtHidesNoSlowness(t *testing.T) {
+	report := reportAfter(30, []stream{home, api("", "x ")})
+	speed := Speed{IsSuspect: true, Slowness: "/ takes longer"}
+	got := NewJudge(testOptions).Update(report, Situation{Elapsed: DefaultTimeout, Speed: speed})
+	if got.Verdict != rollout.Thin || !got.IsSlow || !strings.Contains(got.Reason, "too little to tell") {
+		t.Errorf("got %+v, want a slow release with thin evidence", got)
+	}
+}

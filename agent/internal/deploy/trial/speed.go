@@ -164,7 +164,8 @@ func sumByKind(r kinds.Recording, warm []kinds.Sample, res Resources, now time.T
 // explainByLoad returns how much slower the old release would be at the present rate of requests. A
 // single worker has the worst case, in which times grow as its idle share shrinks.
 func explainByLoad(r kinds.Recording, warm []kinds.Sample, capacity float64, now time.Time) float64 {
-	const minIdleShare = 0.02
+	// A busier host than emptyingIdleShare may have a queue throughout a trial.
+	const minIdleShare, emptyingIdleShare = 0.02, 0.25
 	var usualWork, work, count float64
 	for k, u := range r.Before {
 		if k.Host == r.Self {
@@ -176,17 +177,40 @@ func explainByLoad(r kinds.Recording, warm []kinds.Sample, capacity float64, now
 	}
 	work /= max(now.Sub(warm[0].At).Seconds(), 1) * (1 + 1/math.Sqrt(count)) // less its noise
 	capacity = max(capacity, usualWork/maxUsualLoad, 1)
-	return max((1-usualWork/capacity)/max(1-work/capacity, minIdleShare), 1)
+	idleShare := max(1-work/capacity, minIdleShare)
+	factor := (1 - usualWork/capacity) / idleShare
+	if idleShare >= emptyingIdleShare { // that share of the pages finds no queue
+		factor = min(factor, measureSpread(r, warm, idleShare/2))
+	}
+	return max(factor, 1)
 }
 
-// isWarmingUp reports whether the second half of the pages was clearly quicker than the first.
-func isWarmingUp(r kinds.Recording, warm []kinds.Sample) bool {
-	const minFactor, marginShare = 1.2, 0.8 // in doubt, it is
-	var halves [2]kinds.Times
-	for i, s := range warm {
-		halves[2*i/len(warm)].Add(s.RelativeTo(r.Before[s.HostKind].Times))
+// measureSpread returns how many times as long a typical page takes as the quickest share of them.
+func measureSpread(r kinds.Recording, samples []kinds.Sample, share float64) float64 {
+	logs := make([]float64, len(samples))
+	for i := range samples {
+		logs[i] = sumRelative(r, samples[i:i+1]).LogMean()
 	}
-	return halves[0].LogMean()-halves[1].LogMean() > max(math.Log(minFactor), marginShare*halves[0].Margin(halves[1]))
+	slices.Sort(logs)
+	return math.Exp(sumRelative(r, samples).LogMean() - logs[int(share*float64(len(logs)))])
+}
+
+// sumRelative adds up the times of samples, each relative to its kind before the release.
+func sumRelative(r kinds.Recording, samples []kinds.Sample) (sum kinds.Times) {
+	for _, s := range samples {
+		sum.Add(s.RelativeTo(r.Before[s.HostKind].Times))
+	}
+	return sum
+}
+
+// isWarmingUp reports whether the second half of the warm pages was clearly quicker than the first.
+// A queue that comes and goes can cause that too, but it does not delay the very first pages.
+func isWarmingUp(r kinds.Recording, warm []kinds.Sample) bool {
+	const minColdFactor, minFactor, marginShare = 1.5, 1.2, 0.8 // in doubt, it is
+	middle := (len(warm) + 1) / 2
+	first, earlier, later := sumRelative(r, r.Own[:min(len(r.Own), kinds.MinCount)]), sumRelative(r, warm[:middle]), sumRelative(r, warm[middle:])
+	return first.LogMean()-later.LogMean() > math.Log(minColdFactor) &&
+		earlier.LogMean()-later.LogMean() > max(math.Log(minFactor), marginShare*earlier.Margin(later))
 }
 
 func describeSlowness(slow []*kindTimes) string {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"backhand/agent/internal/report/kinds"
+	"backhand/status"
 	"backhand/status/history"
 )
 
@@ -28,6 +29,7 @@ type speedCase struct {
 	rate        float64       // of pages on each host; default 1.5
 	rateFactor  float64       // on this host during the trial; default 1
 	resources   Resources     // default: plenty
+	hasQueue    bool          // each host serves one page at a time
 
 	want string // "good", "slow" or "bad"
 }
@@ -45,16 +47,19 @@ func byIf(factor float64, applies func(timedPage) bool) func(timedPage) float64 
 
 func (c speedCase) record(random *rand.Rand) kinds.Recording {
 	usualTime, rate := cmp.Or(c.usualTime, 150*time.Millisecond), cmp.Or(c.rate, 1.5)
-	draw := func(factor float64) kinds.Times {
-		return kinds.NewTimes(1, time.Duration(float64(usualTime)*factor*math.Exp(0.3*random.NormFloat64())))
-	}
 	mix := []string{"/*/", "/*/", "/*/", "/*/", "/*/", "/*/", "/", "/", "/?s=", "/tag/*"}
 	r := kinds.Recording{Self: "www1", Before: map[kinds.HostKind]kinds.Usual{}}
 	for _, host := range []string{"www1", "www2", "www3"} {
+		// serve returns the time of a page that arrives after a pause.
+		var backlog float64
+		serve := func(pause, factor float64) kinds.Times {
+			backlog = max(backlog-pause, 0)*status.BoolToFloat(c.hasQueue) + usualTime.Seconds()*factor*math.Exp(0.3*random.NormFloat64())
+			return kinds.NewTimes(1, time.Duration(backlog*float64(time.Second)))
+		}
 		for i := range 200 {
 			key := kinds.HostKind{Host: host, Kind: history.Kind{Name: mix[i%len(mix)]}}
 			u := r.Before[key]
-			u.Add(draw(1))
+			u.Add(serve(random.ExpFloat64()/rate, 1))
 			u.Rate += rate / 200
 			r.Before[key] = u
 		}
@@ -64,7 +69,8 @@ func (c speedCase) record(random *rand.Rand) kinds.Recording {
 		}
 		seen := map[[2]int]bool{}
 		for p := (timedPage{}); slowdown != nil; p.index++ {
-			p.age += time.Duration(random.ExpFloat64() / rate * float64(time.Second))
+			pause := random.ExpFloat64() / rate
+			p.age += time.Duration(pause * float64(time.Second))
 			if p.age > DefaultTimeout {
 				break
 			}
@@ -72,7 +78,7 @@ func (c speedCase) record(random *rand.Rand) kinds.Recording {
 			url := [2]int{len(p.kind), int(math.Pow(100, random.Float64())) * (len(p.kind) - 1)}
 			p.isRepeat, seen[url] = seen[url], true
 			key := kinds.HostKind{Host: host, Kind: history.Kind{Name: p.kind}}
-			*list = append(*list, kinds.Sample{HostKind: key, Times: draw(slowdown(p)), At: time.Time{}.Add(p.age), IsRepeat: p.isRepeat})
+			*list = append(*list, kinds.Sample{HostKind: key, Times: serve(pause, slowdown(p)), At: time.Time{}.Add(p.age), IsRepeat: p.isRepeat})
 		}
 	}
 	return r
@@ -80,6 +86,8 @@ func (c speedCase) record(random *rand.Rand) kinds.Recording {
 
 func TestSpeed(t *testing.T) {
 	isFirstView := func(p timedPage) bool { return !p.isRepeat }
+	isMidway := func(p timedPage) bool { return p.age > 10*time.Second && p.age < 20*time.Second }
+	oneCPU := Resources{Capacity: 1}
 	workers := Resources{Capacity: 4, FarmCapacity: 12, IsCapacityKnown: true}
 	cpus := Resources{Capacity: 2, FarmCapacity: 6, Working: 1.8, CPUs: 2, FarmCPUs: 6, UsedCPUs: 1.7}
 	for _, c := range []speedCase{
@@ -99,6 +107,10 @@ func TestSpeed(t *testing.T) {
 		{name: "the others have it too", own: by(3), others: by(3), resources: Resources{Released: []string{"www2", "www3"}}, want: "slow"},
 		{name: "other work", own: by(3), others: by(1), resources: Resources{HasOtherWork: true}, want: "good"},
 		{name: "the next host drains", own: by(3), rate: 6, rateFactor: 2, resources: Resources{Capacity: 2}, want: "good"},
+		{name: "the next host drains, and one worker has a queue", own: by(1), rate: 2, rateFactor: 2, hasQueue: true, resources: oneCPU, want: "good"},
+		{name: "the same on a busier host", own: by(1), rate: 2.5, rateFactor: 2, hasQueue: true, resources: oneCPU, want: "good"},
+		{name: "the next host drains, and one CPU has no queue", own: by(3), rate: 2, rateFactor: 2, resources: oneCPU, want: "slow"},
+		{name: "a queue in the middle of the trial", own: func(p timedPage) float64 { return 3 * byIf(2.5, isMidway)(p) }, rate: 4, want: "slow"},
 		{name: "enough workers", own: by(3), others: by(1), rate: 7, resources: workers, want: "slow"},
 		{name: "too few workers", own: by(4), others: by(1), rate: 14, rateFactor: 0.4, resources: workers, want: "bad"},
 		{name: "unknown workers", own: by(4), others: by(1), rate: 14, rateFactor: 0.4, resources: Resources{Capacity: 4, FarmCapacity: 12}, want: "slow"},
