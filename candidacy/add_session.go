@@ -264,6 +264,7 @@ type MemberCookie struct {
 	scope          string // the client's; see formatScope
 	awaitsSession  bool   // it is sent only if the response begins a session
 	keepsPin       bool   // another member holds the client's session; see pinStays
+	standsIn       bool   // and that member is away
 	mayHaveSession bool   // the client has no pin, but cookies
 }
 
@@ -291,6 +292,7 @@ func (c *stickyCookie) forMember(req *Request, m *node.Member) MemberCookie {
 	switch {
 	case req.pinAction == pinStays:
 		g.awaitsSession, g.keepsPin = true, !g.hasPin()
+		g.standsIn = g.keepsPin && req.AbsentOwner != nil
 	case !g.awaitsSession:
 	case req.pinAction == pinMoves, c.continuesSession(req):
 		g.awaitsSession = req.class().IsFile() // a shared cache may store its response

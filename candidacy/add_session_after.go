@@ -104,7 +104,7 @@ func (c *stickyCookie) continuesSession(req *Request) bool {
 // has an Expires header, by which PHP reveals a session.
 func (g MemberCookie) IsDue(hasExpires bool) bool {
 	if g.cookie == nil || g.awaitsSession {
-		return g.mayHaveSession && hasExpires
+		return (g.mayHaveSession || g.standsIn) && hasExpires
 	}
 	_, clientHasIt := g.chooseName(false)
 	return !clientHasIt
@@ -126,6 +126,10 @@ func (g MemberCookie) Lines(res *Response) (lines []string) {
 	case session != nil && g.cookie.sessionCookies.plain == nil: // it has its own attributes
 		session, g.awaitsSession = nil, false
 	case g.mayHaveSession && res.Expires == phpSessionExpires: // PHP sets its cookie only once
+		g.awaitsSession = false
+	case g.standsIn && res.IsForm && res.Expires == phpSessionExpires:
+		// PHP gives a session on the stand-in the old ID. This may be another user's login, who must
+		// not get the old session when its member returns.
 		g.awaitsSession = false
 	}
 	line := g.Line(setByApp)

@@ -13,6 +13,7 @@ type Response struct {
 	SetCookies []string // the values of Set-Cookie
 	Expires    string   // the header
 	Method     string   // of the request
+	IsForm     bool     // the request is a form that a user has submitted
 	Request    Fields   // may be nil
 	Now        time.Time
 }

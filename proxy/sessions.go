@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"net/http"
 	"slices"
 	"strings"
 
@@ -62,6 +63,7 @@ func (x *exchange) addSessionCookie() {
 //go:noinline
 func (x *exchange) addPin() {
 	res := candidacy.Response{Expires: headers.UnsafeString(x.res.Value(h1.Expires)), Method: x.outcome.Method, Now: x.now}
+	res.IsForm = res.Method == http.MethodPost && x.purpose().IsPageLoad()
 	for i := range x.res.Fields {
 		if f := &x.res.Fields[i]; f.ID == h1.SetCookie && !f.Named {
 			res.SetCookies = append(res.SetCookies, headers.UnsafeString(f.Value))

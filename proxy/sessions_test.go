@@ -252,6 +252,38 @@ func TestStandInServesASessionUntilItsMemberReturns(t *testing.T) {
 	}
 }
 
+// PHP accepts the client's ID for a new session, so a login on the stand-in sets no cookie.
+func TestFormOnAStandInMovesAPHPSession(t *testing.T) {
+	const browserAccept, fromPHP = "text/html,application/xhtml+xml", "Thu, 19 Nov 1981 08:52:00 GMT"
+	for _, tc := range []struct {
+		name, method, accept, expires string
+		moves                         bool
+	}{
+		{"a login", "POST", browserAccept, fromPHP, true},
+		{"a page", "GET", browserAccept, fromPHP, false},
+		{"a script's heartbeat", "POST", "*/*", fromPHP, false},
+		{"a form without a session", "POST", browserAccept, "0", false},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			inSessionLab(t, func(t *testing.T, s *sessionLab) {
+				b := s.newBrowser()
+				owner := b.visit("/", "PHPSESSID=8fq2k4n6d0b1c7e9r3t5")
+				_ = s.servers[owner].Close()
+				standIn := b.visit("/")
+				r := s.send(rawRequest(tc.method, "/?Expires="+url.QueryEscape(tc.expires), "Accept: "+tc.accept, "Cookie: "+b.cookieHeader()))
+				for _, c := range r.Cookies() {
+					b.cookies[c.Name] = c.Value
+				}
+				s.start(owner)
+				s.pass(time.Minute)
+				if got, want := b.servers("/"), map[bool]string{true: standIn, false: owner}[tc.moves]; got != want {
+					t.Errorf("after the return of %s, the client reaches %s, want %s", owner, got, want)
+				}
+			})
+		})
+	}
+}
+
 func TestNoRequestWaitsForADeadHost(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.reg = candidacy.Builtin()
