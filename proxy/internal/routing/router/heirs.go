@@ -8,15 +8,19 @@ import (
 // Heirs implements [backhand/proxy.Settings.Heirs].
 func (t *Table) Heirs() iter.Seq2[int, int] {
 	return func(yield func(heir, from int) bool) {
-		a := newAccessAudit(t)
+		a, guards := newAccessAudit(t), scopeIndex{}
 		for _, p := range t.Routes.All() {
-			kinds := slices.DeleteFunc(auditKindsOf(p), func(k auditKind) bool { return !k.inheritable() })
-			if len(kinds) == 0 {
+			if slices.ContainsFunc(auditKindsOf(p), auditKind.inheritable) {
+				guards.add(p)
+			}
+		}
+		for _, o := range t.Routes.All() {
+			if !o.isTerminal || !o.inherits() {
 				continue
 			}
-			for _, o := range t.Routes.scopes().overlapping(p) {
-				lacksRule := slices.ContainsFunc(kinds, func(k auditKind) bool { return !k.stillApplies(o, p) })
-				if o.isTerminal && o.inherits() && lacksRule && a.takesRequestsOf(o, p) && !yield(o.index, p.index) {
+			for _, p := range guards.overlapping(o) {
+				lacksRule := slices.ContainsFunc(auditKindsOf(p), func(k auditKind) bool { return k.inheritable() && !k.stillApplies(o, p) })
+				if lacksRule && a.takesRequestsOf(o, p) && !yield(o.index, p.index) {
 					return
 				}
 			}
