@@ -37,6 +37,9 @@ func (p *parser) checkAccess() {
 		p.Errorf(1, "%v", err)
 		return
 	}
+	if p.forUpgrade {
+		p.adviseOnUpgrade(site)
+	}
 	p.warnRateOptions()
 	for _, b := range site.Bypasses() {
 		p.warnBypass(b)

@@ -52,6 +52,8 @@ type Config struct {
 
 	// Warnings describe valid but probably unintended settings, as "backhand.toml:12: ...".
 	Warnings []string
+	// UpgradeNotes describe changed defaults that may matter to this host; see [ForUpgrade].
+	UpgradeNotes []string
 
 	Access Access
 

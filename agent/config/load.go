@@ -102,6 +102,7 @@ type parser struct {
 	lenient             bool
 	gossipAddressAbsent bool // an address that gossip needs is not assigned yet
 	hasUnixListener     bool // some [[listen]] is a Unix socket
+	forUpgrade          bool
 	takesClients        bool // the default of listen.clients
 	hasHosts            bool // the file has the setting hosts, which may be invalid
 	hostsLine           int

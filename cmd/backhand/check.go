@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/urfave/cli/v2"
 
@@ -24,7 +25,7 @@ func checkCommand() *cli.Command {
 			"agent is running with this configuration, check also warns about routes that would " +
 			"lose all their members, and about nodes that the keys or gossip.tls would cut off. " +
 			"As root, it warns about files, Unix sockets and log paths that backhand.service " +
-			"cannot use.",
+			"cannot use. While an agent of 1.10 is running, it names the lines to add before the upgrade.",
 		Flags: []cli.Flag{
 			configFlag(), &cli.BoolFlag{
 				Name:  "announce",
@@ -42,6 +43,7 @@ type checkResult struct {
 	Summary  string   `json:"summary,omitempty"`
 	Errors   []string `json:"mistakes"`
 	Warnings []string `json:"warnings"`
+	Notes    []string `json:"notes,omitempty"`
 }
 
 func runCheck(c *cli.Context) error {
@@ -63,8 +65,14 @@ func runCheck(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	result.Valid, result.Summary = true, cfg.Summary()
 	client := control.NewClient(cfg.Node.StateDir)
+	if view, err := fetchView(c.Context, client); err == nil && strings.HasPrefix(view.Agent.Version, "v1.") {
+		cfg, err = config.Load(result.File, candidacy.Builtin(), purpose, config.WithAdvice(), config.ForUpgrade())
+		if err != nil {
+			return err
+		}
+	}
+	result.Valid, result.Summary, result.Notes = true, cfg.Summary(), cfg.UpgradeNotes
 	result.Warnings = append(result.Warnings, fileWarnings(c.Context, cfg)...)
 	result.Warnings = append(result.Warnings, keyWarnings(c.Context, client, cfg)...)
 	if !c.Bool("announce") {
@@ -76,6 +84,9 @@ func runCheck(c *cli.Context) error {
 	}
 	if c.Bool("json") {
 		return errors.Join(printJSON(c.App.Writer, result), failure)
+	}
+	for _, text := range result.Notes {
+		fmt.Fprintf(c.App.Writer, "note: %s\n", text)
 	}
 	printWarnings(c.App.Writer, result.Warnings)
 	if failure != nil {

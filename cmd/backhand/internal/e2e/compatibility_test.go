@@ -52,6 +52,12 @@ func TestClusterWithPreviousRelease(t *testing.T) {
 				front.waitForPeer(t, member.name, status.Up)
 			}
 			checkVersionFinding(t, now, "v"+sourceVersion(t), "v"+agenttest.PreviousVersion)
+			for _, v := range []*versionedAgent{old, now} {
+				out, err := exec.Command(programs["new"], "check", v.file).CombinedOutput()
+				if err != nil || strings.Contains(string(out), "sticky = false") != (v == old) {
+					t.Errorf("check beside the %s agent: %v: %s", v.name, err, out)
+				}
+			}
 			old.checkSameRoutes(t)
 			now.checkSameRoutes(t)
 			now.checkNewRules(t, old.name)
