@@ -18,7 +18,7 @@ import (
 // hosts do not matter. Whatever else has changed must not explain the difference:
 //
 //   - The hosts with the old release show how much slower everything has become meanwhile.
-//   - A host that gets more requests, as when the next one drains, is allowed the delay of a queue.
+//   - A host that gets more requests, as when the next one drains, is allowed the delay of its queue.
 //   - The first third of the pages warms the caches, and the rest must not be getting quicker.
 //   - Where a cache may have held the pages, only repeated URLs count.
 const (
@@ -161,8 +161,9 @@ func sumByKind(r kinds.Recording, warm []kinds.Sample, res Resources, now time.T
 	return all
 }
 
-// explainByLoad returns how much slower the old release would be at the present rate of requests. A
-// single worker has the worst case, in which times grow as its idle share shrinks.
+// explainByLoad returns how much slower the old release would be at the present rate of requests.
+// Some pages find no queue, and show that. If hardly any may, the worst case is a single worker,
+// whose times grow as its idle share shrinks.
 func explainByLoad(r kinds.Recording, warm []kinds.Sample, capacity float64, now time.Time) float64 {
 	// A busier host than emptyingIdleShare may have a queue throughout a trial.
 	const minIdleShare, emptyingIdleShare = 0.02, 0.25
@@ -178,21 +179,32 @@ func explainByLoad(r kinds.Recording, warm []kinds.Sample, capacity float64, now
 	work /= max(now.Sub(warm[0].At).Seconds(), 1) * (1 + 1/math.Sqrt(count)) // less its noise
 	capacity = max(capacity, usualWork/maxUsualLoad, 1)
 	idleShare := max(1-work/capacity, minIdleShare)
-	factor := (1 - usualWork/capacity) / idleShare
-	if idleShare >= emptyingIdleShare { // that share of the pages finds no queue
-		factor = min(factor, measureSpread(r, warm, idleShare/2))
+	spread, usualSpread := measureSpread(r, warm)
+	switch {
+	case work <= usualWork: // that covers only a minute, and may have been raised by a drain too
+		return max(spread/usualSpread, 1)
+	case idleShare >= emptyingIdleShare:
+		return spread
 	}
-	return max(factor, 1)
+	return max(spread, (1-usualWork/capacity)/idleShare)
 }
 
-// measureSpread returns how many times as long a typical page takes as the quickest share of them.
-func measureSpread(r kinds.Recording, samples []kinds.Sample, share float64) float64 {
-	logs := make([]float64, len(samples))
-	for i := range samples {
-		logs[i] = sumRelative(r, samples[i:i+1]).LogMean()
+// measureSpread returns how many times as long a typical page takes as a quick one of its kind, in
+// the samples and before the release.
+func measureSpread(r kinds.Recording, samples []kinds.Sample) (spread, usual float64) {
+	const quickShare, quickDeviations = 0.1, 1.28 // the same in a normal distribution
+	byKind := map[history.Kind]kinds.Times{}
+	for _, s := range samples {
+		s.Add(byKind[s.Kind])
+		byKind[s.Kind] = s.Times
+	}
+	logs, variance := make([]float64, len(samples)), 0.0
+	for i, s := range samples {
+		logs[i] = s.RelativeTo(byKind[s.Kind]).LogMean()
+		variance += r.Before[s.HostKind].Variance() / float64(len(samples))
 	}
 	slices.Sort(logs)
-	return math.Exp(sumRelative(r, samples).LogMean() - logs[int(share*float64(len(logs)))])
+	return max(math.Exp(-logs[int(quickShare*float64(len(logs)))]), 1), math.Exp(quickDeviations * math.Sqrt(variance))
 }
 
 // sumRelative adds up the times of samples, each relative to its kind before the release.

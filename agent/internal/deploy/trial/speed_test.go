@@ -29,6 +29,7 @@ type speedCase struct {
 	rate        float64       // of pages on each host; default 1.5
 	rateFactor  float64       // on this host during the trial; default 1
 	resources   Resources     // default: plenty
+	wasRaised   bool          // rateFactor also applied in the minute before
 	hasQueue    bool          // each host serves one page at a time
 
 	want string // "good", "slow" or "bad"
@@ -61,6 +62,9 @@ func (c speedCase) record(random *rand.Rand) kinds.Recording {
 			u := r.Before[key]
 			u.Add(serve(random.ExpFloat64()/rate, 1))
 			u.Rate += rate / 200
+			if c.wasRaised {
+				u.Rate += rate * (c.rateFactor - 1) / 200
+			}
 			r.Before[key] = u
 		}
 		list, slowdown, rate := &r.Others, c.others, rate
@@ -110,6 +114,9 @@ func TestSpeed(t *testing.T) {
 		{name: "the next host drains, and one worker has a queue", own: by(1), rate: 2, rateFactor: 2, hasQueue: true, resources: oneCPU, want: "good"},
 		{name: "the same on a busier host", own: by(1), rate: 2.5, rateFactor: 2, hasQueue: true, resources: oneCPU, want: "good"},
 		{name: "the next host drains, and one CPU has no queue", own: by(3), rate: 2, rateFactor: 2, resources: oneCPU, want: "slow"},
+		{name: "the next host drains, and the capacity is overrated", own: by(1), rate: 2, rateFactor: 2.5, hasQueue: true, want: "good"},
+		{name: "the next host drains, and articles are slow", own: byIf(3, func(p timedPage) bool { return p.kind == "/*/" }), rateFactor: 2, want: "slow"},
+		{name: "one host drains after another", own: by(1), rate: 1.5, rateFactor: 3, wasRaised: true, hasQueue: true, want: "good"},
 		{name: "a queue in the middle of the trial", own: func(p timedPage) float64 { return 3 * byIf(2.5, isMidway)(p) }, rate: 4, want: "slow"},
 		{name: "enough workers", own: by(3), others: by(1), rate: 7, resources: workers, want: "slow"},
 		{name: "too few workers", own: by(4), others: by(1), rate: 14, rateFactor: 0.4, resources: workers, want: "bad"},
