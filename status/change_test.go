@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"backhand/gossip/finding"
 )
 
 func TestChangeIsFound(t *testing.T) {
@@ -71,6 +73,20 @@ func TestSlowWorkHidesNoHungMember(t *testing.T) {
 	s.SetRates("www2", 0, 0)
 	if got := s.Advance(20).View().Verdict.Text; got != "Visitors are served, but www2 is down" {
 		t.Errorf("got %q", got)
+	}
+}
+
+// After a restart, the agent cannot tell the clients that give up from long polls.
+func TestPagesThatTimeOutForClientsAreNoSlowWork(t *testing.T) {
+	for _, hitsClients := range []bool{false, true} {
+		s := NewSimCluster(1)
+		s.SetTraffic("lb", "web", 1, 0, 8*time.Second)
+		s.Info.PageProblems = []PageProblem{
+			{Farm: "web", Page: "GET /", Reason: reasonTimeout, IsOutage: true, Since: s.Now, HitsClients: hitsClients},
+		}
+		if v := s.Advance(60).View().Verdict; (v.Level == finding.LevelErrors) != hitsClients {
+			t.Errorf("with HitsClients %v: got %q", hitsClients, v.Text)
+		}
 	}
 }
 

@@ -22,6 +22,8 @@ type PageProblem struct {
 	LaterPage string `json:"later_page,omitempty"`
 	// IsOutage is set if most pages fail.
 	IsOutage bool `json:"outage,omitempty"`
+	// HitsClients is set if clients' requests fail, and not only the agents' own.
+	HitsClients bool `json:"hits_clients,omitempty"`
 	// Since is when it began, or became an outage. It is zero if pages fail only sometimes.
 	Since time.Time `json:"since,omitzero"`
 	// ServedAt is when any page of the farm last succeeded, or zero.
@@ -35,10 +37,14 @@ func (f *farmStatus) hasOutage() bool { return f.pages != nil && f.pages.IsOutag
 func (f *farmStatus) failsEverything() bool { return f.pages != nil && f.errorRatio() > allErrorRatio }
 
 // hasHarmlessPageProblem reports whether visitors get all their pages despite f.pages: occasional
-// errors have ended, or the agents' own requests wait behind slow work.
+// errors have ended, or only the agents' own requests wait behind slow work.
 func (f *farmStatus) hasHarmlessPageProblem(now time.Time) bool {
 	p := f.pages
-	return p != nil && ((!p.IsOutage && p.Since.IsZero() && f.failureRate() == 0) || (p.Reason == reasonTimeout && f.isBusy(now)))
+	if p == nil {
+		return false
+	}
+	// The rates cannot tell slow work from a hang whose clients look like long polls.
+	return (!p.IsOutage && p.Since.IsZero() && f.failureRate() == 0) || (p.Reason == reasonTimeout && !p.HitsClients && f.isBusy(now))
 }
 
 // describeExample returns text such as "GET /cart: returns 500".

@@ -214,6 +214,7 @@ func (f *farm) combineReports() (worst *status.PageProblem, hasExpired bool) {
 	worst.Sites = nil
 	for _, p := range all {
 		worst.Sites, worst.LaterPage = appendSites(worst.Sites, p.Sites...), max(worst.LaterPage, p.LaterPage)
+		worst.HitsClients = worst.HitsClients || p.HitsClients
 		if p.ServedAt.After(worst.ServedAt) {
 			worst.ServedAt = p.ServedAt
 		}

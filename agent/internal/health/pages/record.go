@@ -254,6 +254,7 @@ func (r *record) judge(now time.Time, countsChecks bool, passedChecks int) *stat
 	p := &status.PageProblem{Page: example.Page, Reason: example.Reason, Since: failing[0].Since, ServedAt: r.servedAt}
 	for _, f := range failing {
 		p.Sites = appendSites(p.Sites, f.Site)
+		p.HitsClients = p.HitsClients || f.Kind != checkedPage
 		if f.IsLater && f.isConfirmed() {
 			p.LaterPage = f.Page
 		}
