@@ -105,8 +105,9 @@ func CompareSpeed(r kinds.Recording, res Resources, now time.Time) (s Speed) {
 		}
 		if t.SeemsSlower(expected) {
 			suspects = append(suspects, k)
-			s.IsSuspect = s.IsSuspect || t.Count >= minRepeats
 		}
+		// The first few pages cannot show whether something else explains that.
+		s.IsSuspect = s.IsSuspect || (t.Count >= minRepeats && t.SeemsSlower(k.before.Times))
 		pool.Add(t.RelativeTo(expected))
 		poolBefore.Add(expected.RelativeTo(expected))
 	}

@@ -144,3 +144,14 @@ func TestSpeed(t *testing.T) {
 		}
 	}
 }
+
+func TestQueueDoesNotEndTheTrialOfASlowRelease(t *testing.T) {
+	c := speedCase{own: by(3), rate: 1.5, rateFactor: 2, hasQueue: true}
+	for seed := range uint64(100) {
+		r := c.record(rand.New(rand.NewPCG(seed, 1)))
+		r.Own = r.Own[:15]
+		if !CompareSpeed(r, Resources{Capacity: 1}, r.Own[14].At).IsSuspect {
+			t.Errorf("seed %d: the release is accepted after 15 pages", seed)
+		}
+	}
+}
