@@ -28,7 +28,7 @@ func topCommand() *cli.Command {
 	return &cli.Command{
 		Name: "top", Usage: "show where the servers' time goes, the leading paths and clients, or the open requests",
 		Description: "The first list has each kind of page with its share of the servers' time. The others " +
-			"cover at most five minutes, and are sums over all fronts; other hosts answer only if keys " +
+			"cover up to five whole minutes, and are sums over all fronts; other hosts answer only if keys " +
 			"are enforced. Their latency is the time to the response headers, and streams have none. " +
 			"Errors are 5xx responses and responses that were cut off. Numbers and random tokens in " +
 			"paths are grouped as {id}, and IPv6 clients by /64. Estimates are marked with ~.",

@@ -18,7 +18,7 @@ func formatCosts(c status.Costs, since, now time.Time) []string {
 	for _, title := range []string{"TIME", "REQUESTS", "MEAN"} {
 		columns = append(columns, tabular.Column{Title: title, AlignRight: true})
 	}
-	summary := "Since " + formatMoment(since, now) + ", the servers have worked for " + status.FormatSeconds(max(c.Seconds, 1)) + "."
+	summary := "Since " + formatMoment(since, now) + ", requests have taken " + status.FormatSeconds(max(c.Seconds, 1)) + " in all."
 	if !c.ReleasedAt.IsZero() {
 		columns = append(columns, tabular.Column{Title: "BEFORE", AlignRight: true})
 		summary += " MEAN is since " + c.ReleaseName() + " of " + formatMoment(c.ReleasedAt, now) + ", and BEFORE is before it."

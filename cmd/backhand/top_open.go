@@ -13,7 +13,7 @@ import (
 func formatOpenReport(r control.OpenReport) string {
 	summary := human.Plural(r.Total, "open request") + " on " + human.Plural(countAnswers(r.Hosts), "host")
 	if len(r.Requests) < r.Total {
-		summary += "; --limit shows more than the oldest"
+		summary += "; these are the oldest, and --limit shows more"
 	}
 	lines := append(wrapReportText("", summary), formatMissingHosts(r.Hosts)...)
 	var rows [][]string
