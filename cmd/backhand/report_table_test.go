@@ -85,8 +85,8 @@ func TestFormatCosts(t *testing.T) {
 		{Name: "/*/", Share: 0.6, Pages: 17280, Mean: 0.25, MeanBefore: 0.155, SlowHost: "www2", SlowFactor: 2},
 		{Share: 0.4, Pages: 32000, Mean: 0.09},
 	}}
-	const want = `Since 2026-03-03 15:00, requests have taken 2 h 0 min in all. MEAN is since v42 of 14:00, and
-BEFORE is before it.
+	const want = `Since 2026-03-03 15:00, requests have taken 2 h 0 min in all. MEAN is since v42 of 14:00, and BEFORE
+is before it.
 
 KIND OF PAGE  TIME  REQUESTS     MEAN  BEFORE  SLOWER ON
 /*/            60%     17280   250 ms  155 ms  www2, 2.0 times
