@@ -25,6 +25,35 @@ if (isset($_GET['user'])) $_SESSION['user'] = $_GET['user'];
 $_SESSION['n'] = ($_SESSION['n'] ?? 0) + 1;
 echo getenv('SITE_LABEL'), ' ', $_SESSION['user'] ?? 'nobody', ' ', $_SESSION['n'], ' ', $_SERVER['HTTPS'] ?? 'off', ' ', $_SERVER['REMOTE_ADDR'];`
 
+// phpAgentConfig configures a host that is both front and member, behind a proxy that terminates
+// TLS. It is a format for the host's address, name and state directory, and the route's chain.
+const phpAgentConfig = `cluster = "web"
+
+[node]
+address   = "%s:80"
+name      = %q
+state_dir = %q
+
+[gossip]
+send   = ["239.255.221.20:4445,1"]
+accept = ["10.58.4.0/24"]
+
+[[serve]]
+farm   = "web"
+origin = "http://127.0.0.1:8080"
+
+[[route]]
+path  = "/"
+farm  = "web"
+chain = %s
+
+[[listen]]
+address = ":80"
+
+[proxy]
+trusted_proxies = ["10.58.4.3"]
+`
+
 // manualBlock returns the first code block in the given language from a page of the manual. With
 // "PAGE#HEADING", it starts at that heading.
 func manualBlock(t *testing.T, section, language string) string {
@@ -41,7 +70,7 @@ func manualBlock(t *testing.T, section, language string) string {
 }
 
 // PHP sessions that are stored in local files must survive load balancing. Two hosts each run an
-// agent, Apache and PHP as the manual describes. Clients log in and then send requests through
+// agent, and Apache and PHP as the manual describes. Clients log in and then send requests through
 // either host, over HTTP and HTTPS. The test also covers the older chain that uses PHP's own
 // cookie.
 func TestPHPSessionsInFiles(t *testing.T) {
@@ -79,15 +108,7 @@ func TestPHPSessionsInFiles(t *testing.T) {
 
 func startPHPAgent(t *testing.T, h *lab.Host, program, dir, chain string) {
 	t.Helper()
-	text := manualBlock(t, "applications.md#PHP and WordPress", "toml")
-	secure, _, _ := strings.Cut(text[strings.Index(text, "[[listen]]\naddress      ="):], "[proxy]")
-	state := filepath.Join(dir, h.Name+"-state")
-	text = strings.NewReplacer(
-		secure, "", // the visitor's proxy terminates TLS
-		`["bySession", "auto", "addSession"]`, chain,
-		`address = "10.58.4.1:80"`, fmt.Sprintf("address = \"%s:80\"\nname = %q\nstate_dir = %q", h.Addr, h.Name, state),
-		"[proxy]\n", "[proxy]\ntrusted_proxies = [\"10.58.4.3\"]\n",
-	).Replace(text)
+	text := fmt.Sprintf(phpAgentConfig, h.Addr, h.Name, filepath.Join(dir, h.Name+"-state"), chain)
 	file := filepath.Join(dir, h.Name+".toml")
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
