@@ -56,7 +56,8 @@ type Judge struct {
 	opt      Options
 	evidence evidence
 	// The last Situation.Elapsed at which the health check passed, or failed everywhere.
-	healthyAt time.Duration
+	healthyAt  time.Duration
+	seemedSlow bool // at some time
 
 	fault *fault // nil unless the release is bad
 }
@@ -123,13 +124,25 @@ func (j *Judge) Update(r Report, s Situation) rollout.Judgment {
 }
 
 // judgeSpeed completes the judgment of a release that is not known to fail. One that seems slow
-// gets the whole wait to warm its caches.
+// gets the whole wait to warm its caches. The next host must not drain meanwhile, because it shows
+// how quick the old release is, and its visitors would crowd this host.
 func (j *Judge) judgeSpeed(result rollout.Judgment, s Situation) rollout.Judgment {
+	if j.opt.Timeout < minSpeedBeats*j.opt.Beat {
+		return result
+	}
+	j.seemedSlow = j.seemedSlow || s.Speed.IsSuspect
 	switch {
-	case !s.Speed.IsSuspect, j.opt.Timeout < minSpeedBeats*j.opt.Beat:
+	case !s.Speed.IsSuspect:
+		if result.Verdict == rollout.Pending && (s.Speed.isEarly() || j.seemedSlow) {
+			result.HoldsTurn = true
+		}
 	case s.Elapsed < j.opt.Timeout:
+		needs := rollout.Needs{HoldsTurn: true, Wanted: result.Wanted}
+		if s.Speed.lacksPages(s.Elapsed) {
+			needs.Wanted = allPages
+		}
 		return rollout.Judgment{
-			Verdict: rollout.Pending, Needs: rollout.Needs{HoldsTurn: true, Wanted: allPages},
+			Verdict: rollout.Pending, Needs: needs,
 			Reason: fmt.Sprintf("some pages take longer than before, perhaps until the caches are warm; the verdict takes at most %v", j.opt.Timeout),
 		}
 	case s.Speed.Shortage != "": // without this host, the others would have even less

@@ -404,3 +404,25 @@ func TestDoubtHidesNoSlowness(t *testing.T) {
 		t.Errorf("got %+v, want a slow release with thin evidence", got)
 	}
 }
+
+func TestComparisonOfTimesDoesNotCrowdTheHost(t *testing.T) {
+	j, report := NewJudge(testOptions), reportAfter(5, []stream{home, api(".", "")})
+	for _, step := range []struct {
+		name                     string
+		speed                    Speed
+		holdsTurn, wantsAllPages bool
+	}{
+		{"a quiet site", Speed{}, false, false},
+		{"the first pages", Speed{Pages: 2, UsualRate: 1}, true, false},
+		{"quick pages", Speed{Pages: 8, UsualRate: 1}, false, false},
+		{"few slow pages", Speed{Pages: 4, IsSuspect: true}, true, true},
+		{"less than its share", Speed{Pages: 8, UsualRate: 2, IsSuspect: true}, true, true},
+		{"enough slow pages", Speed{Pages: 8, IsSuspect: true}, true, false},
+		{"a pause in the suspicion", Speed{Pages: 9}, true, false},
+	} {
+		got := j.Update(report, Situation{Elapsed: 5 * time.Second, Speed: step.speed})
+		if got.Verdict != rollout.Pending || got.HoldsTurn != step.holdsTurn || (got.Wanted == allPages) != step.wantsAllPages {
+			t.Errorf("%s: got %+v", step.name, got)
+		}
+	}
+}

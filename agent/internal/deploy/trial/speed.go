@@ -18,7 +18,8 @@ import (
 // hosts do not matter. Whatever else has changed must not explain the difference:
 //
 //   - The hosts with the old release show how much slower everything has become meanwhile.
-//   - A host that gets more requests, as when the next one drains, is allowed the delay of its queue.
+//   - A host that gets more requests than before is allowed the delay of its queue.
+//   - On a host that lacks CPUs, a page must also take more of them.
 //   - The first third of the pages warms the caches, and the rest must not be getting quicker.
 //   - Where a cache may have held the pages, only repeated URLs count.
 const (
@@ -54,11 +55,34 @@ type Resources struct {
 	Released []string
 }
 
+// lacksCPUs reports whether the host's requests mostly wait for its CPUs.
+func (r Resources) lacksCPUs() bool {
+	const busyShare = 0.7
+	return r.CPUs > 0 && r.UsedCPUs >= busyShare*r.CPUs
+}
+
 // Speed is the result of comparing the times of a release.
 type Speed struct {
+	// Pages are those of the release that can be compared, and UsualRate is how many of them the
+	// host served per second before.
+	Pages, UsualRate float64
+
 	IsSuspect bool   // some kind seems slower, so more pages are needed
 	Slowness  string // describes the kinds that are clearly slower; "" if none is
 	Shortage  string // why all hosts together could not carry the visitors with it; "" if they could
+}
+
+// isEarly reports whether the pages are too few for a suspicion, on a host that will get enough.
+func (s Speed) isEarly() bool {
+	const minRate = 1.0 / 3
+	return s.Pages < minColdPages+kinds.MinCount && s.UsualRate >= minRate
+}
+
+// lacksPages reports whether the fronts should prefer a release that seems slow. It needs its usual
+// share to show whether it can carry that, and a page a second on a quiet site. More would make any
+// release slow.
+func (s Speed) lacksPages(elapsed time.Duration) bool {
+	return s.Pages < max(s.UsualRate, 1)*elapsed.Seconds()
 }
 
 // kindTimes holds the times of one kind with the new release.
@@ -90,6 +114,7 @@ func (k *kindTimes) showsColdCache() bool {
 // CompareSpeed compares the times of a release with those before it.
 func CompareSpeed(r kinds.Recording, res Resources, now time.Time) (s Speed) {
 	warm := r.Own[min(max(len(r.Own)/3, minColdPages), len(r.Own)):]
+	s.Pages, s.UsualRate = sumRelative(r, r.Own).Count, sumUsualRate(r)
 	if len(warm) == 0 || res.HasOtherWork {
 		return s
 	}
@@ -114,10 +139,22 @@ func CompareSpeed(r kinds.Recording, res Resources, now time.Time) (s Speed) {
 	if len(slow) == 0 && len(suspects) > 0 && pool.IsClearlySlower(poolBefore) {
 		slow, s.IsSuspect = suspects, true
 	}
+	sharing := countPagesPerCPU(warm, res, now)
+	slow = slices.DeleteFunc(slow, func(k *kindTimes) bool { return !k.counted().SeemsSlower(k.before.Slowed(sharing)) })
 	if len(slow) > 0 && !isWarmingUp(r, warm) {
 		s.Slowness, s.Shortage = describeSlowness(slow), findShortage(r, slow, res)
 	}
 	return s
+}
+
+// sumUsualRate returns the pages per second that this host served before the deployment.
+func sumUsualRate(r kinds.Recording) (rate float64) {
+	for k, u := range r.Before {
+		if k.Host == r.Self {
+			rate += u.Rate
+		}
+	}
+	return rate
 }
 
 // sumByKind returns the times of the warm pages, the kind with the most time first.
@@ -190,6 +227,19 @@ func explainByLoad(r kinds.Recording, warm []kinds.Sample, capacity float64, now
 	return max(spread, (1-usualWork/capacity)/idleShare)
 }
 
+// countPagesPerCPU returns how many pages have shared each CPU of a host that lacks CPUs, and
+// otherwise 1. Such a host can keep the backlog from its cold start, which delays every page.
+func countPagesPerCPU(warm []kinds.Sample, res Resources, now time.Time) float64 {
+	if !res.lacksCPUs() {
+		return 1
+	}
+	var seconds float64
+	for _, s := range warm {
+		seconds += s.Seconds
+	}
+	return max(seconds/max(now.Sub(warm[0].At).Seconds(), 1)/max(res.CPUs, 1), 1)
+}
+
 // measureSpread returns how many times as long a typical page takes as a quick one of its kind, in
 // the samples and before the release.
 func measureSpread(r kinds.Recording, samples []kinds.Sample) (spread, usual float64) {
@@ -242,7 +292,6 @@ func describeSlowness(slow []*kindTimes) string {
 // findShortage says what all hosts together would lack if they served the visitors from before the
 // deployment with the new release, or returns "". In doubt, a kind counts as no slower.
 func findShortage(r kinds.Recording, slow []*kindTimes, res Resources) string {
-	const busyCPUShare = 0.7
 	factors := map[history.Kind]float64{}
 	for _, k := range slow {
 		factors[k.kind] = k.counted().LeastFactor(k.expected())
@@ -258,7 +307,7 @@ func findShortage(r kinds.Recording, slow []*kindTimes, res Resources) string {
 	switch {
 	case res.FarmCPUs > 0 && cpus > overloadFactor*res.FarmCPUs:
 		return fmt.Sprintf(text, cpus, "CPUs", res.FarmCPUs)
-	case res.CPUs > 0 && res.UsedCPUs >= busyCPUShare*res.CPUs: // its workers mostly wait for those
+	case res.lacksCPUs(): // more workers would not help
 	case res.IsCapacityKnown && workers > overloadFactor*res.FarmCapacity:
 		return fmt.Sprintf(text, workers, "workers", res.FarmCapacity)
 	}

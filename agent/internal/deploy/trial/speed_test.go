@@ -94,6 +94,7 @@ func TestSpeed(t *testing.T) {
 	oneCPU := Resources{Capacity: 1}
 	workers := Resources{Capacity: 4, FarmCapacity: 12, IsCapacityKnown: true}
 	cpus := Resources{Capacity: 2, FarmCapacity: 6, Working: 1.8, CPUs: 2, FarmCPUs: 6, UsedCPUs: 1.7}
+	fullCPU := Resources{Capacity: 1, Working: 5, CPUs: 1, UsedCPUs: 0.95}
 	for _, c := range []speedCase{
 		{name: "an ordinary release", own: by(1), others: by(1), want: "good"},
 		{name: "a little slower", own: by(1.2), others: by(1), want: "good"},
@@ -110,14 +111,16 @@ func TestSpeed(t *testing.T) {
 		{name: "a slow database", own: by(4), others: by(4), want: "good"},
 		{name: "the others have it too", own: by(3), others: by(3), resources: Resources{Released: []string{"www2", "www3"}}, want: "slow"},
 		{name: "other work", own: by(3), others: by(1), resources: Resources{HasOtherWork: true}, want: "good"},
-		{name: "the next host drains", own: by(3), rate: 6, rateFactor: 2, resources: Resources{Capacity: 2}, want: "good"},
-		{name: "the next host drains, and one worker has a queue", own: by(1), rate: 2, rateFactor: 2, hasQueue: true, resources: oneCPU, want: "good"},
+		{name: "more requests", own: by(3), rate: 6, rateFactor: 2, resources: Resources{Capacity: 2}, want: "good"},
+		{name: "more requests, and one worker has a queue", own: by(1), rate: 2, rateFactor: 2, hasQueue: true, resources: oneCPU, want: "good"},
 		{name: "the same on a busier host", own: by(1), rate: 2.5, rateFactor: 2, hasQueue: true, resources: oneCPU, want: "good"},
-		{name: "the next host drains, and one CPU has no queue", own: by(3), rate: 2, rateFactor: 2, resources: oneCPU, want: "slow"},
-		{name: "the next host drains, and the capacity is overrated", own: by(1), rate: 2, rateFactor: 2.5, hasQueue: true, want: "good"},
-		{name: "the next host drains, and articles are slow", own: byIf(3, func(p timedPage) bool { return p.kind == "/*/" }), rateFactor: 2, want: "slow"},
-		{name: "one host drains after another", own: by(1), rate: 1.5, rateFactor: 3, wasRaised: true, hasQueue: true, want: "good"},
+		{name: "more requests, and one CPU has no queue", own: by(3), rate: 2, rateFactor: 2, resources: oneCPU, want: "slow"},
+		{name: "more requests, and the capacity is overrated", own: by(1), rate: 2, rateFactor: 2.5, hasQueue: true, want: "good"},
+		{name: "more requests, and articles are slow", own: byIf(3, func(p timedPage) bool { return p.kind == "/*/" }), rateFactor: 2, want: "slow"},
+		{name: "more requests, also before", own: by(1), rate: 1.5, rateFactor: 3, wasRaised: true, hasQueue: true, want: "good"},
 		{name: "a queue in the middle of the trial", own: func(p timedPage) float64 { return 3 * byIf(2.5, isMidway)(p) }, rate: 4, want: "slow"},
+		{name: "five workers share a CPU", own: by(5), others: by(1), rate: 6, resources: fullCPU, want: "good"},
+		{name: "they share it with three times the work", own: by(15), others: by(1), rate: 2, resources: fullCPU, want: "slow"},
 		{name: "enough workers", own: by(3), others: by(1), rate: 7, resources: workers, want: "slow"},
 		{name: "too few workers", own: by(4), others: by(1), rate: 14, rateFactor: 0.4, resources: workers, want: "bad"},
 		{name: "unknown workers", own: by(4), others: by(1), rate: 14, rateFactor: 0.4, resources: Resources{Capacity: 4, FarmCapacity: 12}, want: "slow"},
