@@ -16,7 +16,7 @@ import (
 // TestReleaseInUse builds the release packages once. It then runs the container examples with the
 // built image, sets up a new site, upgrades hosts from the previous release, and rolls a cluster back.
 func TestReleaseInUse(t *testing.T) {
-	lab.Need(t, "root", "ip", "nft", "knot", "curl", "nginx", "php-fpm", "python3", "rpmbuild", "systemd-analyze",
+	lab.Need(t, "root", "ip", "nft", "knot", "curl", "nginx", "php", "php-fpm", "python3", "rpmbuild", "systemd-analyze",
 		"aardvark-dns", "buildah", "docker-compose", "iptables", "netavark", "podman", "runc")
 	lab.Lock(t)
 	release := sourceVersion(t)
@@ -49,11 +49,11 @@ func TestReleaseInUse(t *testing.T) {
 		"Kubernetes":     func(t *testing.T) { runWithPodman(t, "kubernetes.sh", dist) },
 		"upgrade": func(t *testing.T) {
 			debs := buildOld(t)
+			oldDeb, newDeb := debIn(debs+"/old", agenttest.PreviousVersion), debIn(debs, release)
 			runConcurrently(t, map[string]func(*testing.T){
-				"host": func(t *testing.T) { upgradeHost(t, debs, "v"+agenttest.PreviousVersion) },
-				"cluster": func(t *testing.T) {
-					testUpgradeAndRollback(t, debIn(debs+"/old", agenttest.PreviousVersion), debIn(debs, release))
-				},
+				"host":    func(t *testing.T) { upgradeHost(t, debs, "v"+agenttest.PreviousVersion) },
+				"cluster": func(t *testing.T) { testUpgradeAndRollback(t, oldDeb, newDeb) },
+				"layouts": func(t *testing.T) { testLayoutsUpgrade(t, oldDeb, newDeb) },
 			})
 		},
 	})
