@@ -1,6 +1,7 @@
 package config
 
 import (
+	"maps"
 	"slices"
 
 	"backhand/proxy"
@@ -44,10 +45,7 @@ var frontUpgradeNotes = []string{
 
 // warnNewlyGuardedRoutes warns about the routes that may get an access rule of another.
 func (p *parser) warnNewlyGuardedRoutes(site *proxy.Settings) {
-	sources := map[int]int{} // the indexes of those routes, by that of the heir
-	for heir, from := range site.Heirs() {
-		sources[heir] = from
-	}
+	sources := maps.Collect(site.Heirs()) // the indexes of those routes, by that of the heir
 	refuses := func(s *section) bool {
 		return slices.ContainsFunc(accessKeys, func(key string) bool { return key != "rate" && s.Has(key) })
 	}
