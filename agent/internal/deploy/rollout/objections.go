@@ -268,7 +268,8 @@ func (h *Host) findFailedRelease(v *View) string {
 		// A turn may be for the repair. A repair without one may be waiting until this host is
 		// known to be worse, and would wait forever if this host gave up.
 		awaitsRepair := p.Beat.Verdict == Bad && p.Beat.Step.IsQueued() && !p.Silent
-		if p.Beat.Step.HasTurn() || awaitsRepair {
+		delaysRepair := p.Beat.Verdict == Pending && p.Beat.HoldsTurn && !p.Silent
+		if p.Beat.Step.HasTurn() || awaitsRepair || delaysRepair {
 			h.badSince = time.Time{}
 		}
 	}
