@@ -112,11 +112,11 @@ func testUpgradeAndRollback(t *testing.T, oldDeb, newDeb debPackage) {
 			c.Heal(h.Number)
 		}
 	})
-	c.step("upgrade a stopped host whose file the current version rejects", func() {
-		c.www1.run("systemctl disable --now backhand.service")
-		c.www1.run(addUnknownSetting)
-		c.www1.install(newDeb, "rack", "REJECTS ITS FILES")
-	})
+
+	// The package also warns on a stopped host. This is no step, because no agent is left to check.
+	c.www1.run("systemctl disable --now backhand.service")
+	c.www1.run(addUnknownSetting)
+	c.www1.install(newDeb, "rack", "REJECTS ITS FILES")
 }
 
 // startReportedOutage adds a farm whose server is down, and waits for the message about it.
