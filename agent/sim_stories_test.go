@@ -123,7 +123,7 @@ func listStories() map[string]story {
 	brokenAccount := answer(500, "/account")
 	sendStranger := func(code int) func(*storySite) {
 		return func(s *storySite) {
-			s.isQuiet.Store(true)
+			s.endVisits()
 			s.setRule(brokenAccount.forStrangers(answer(code, "/account")))
 			s.newSiteVisitor(0).load("/account")
 		}
@@ -190,7 +190,7 @@ func listStories() map[string]story {
 		"a robot is blocked from a broken page": {
 			visits: []visits{fewReaders, {line: "GET /shop/a", every: 10 * time.Second}}, change: answer(500, "/shop/"),
 			then: func(s *storySite) {
-				s.isQuiet.Store(true)
+				s.endVisits()
 				s.setRule(answer(403, "/shop/"))
 				visits{line: "GET /shop/a", header: asRobot}.send(s.newVisitor(77), s.fronts[len(s.fronts)-1])
 			},
@@ -305,6 +305,12 @@ type storySite struct {
 	*notifiedSite
 	changed atomic.Int32 // hosts
 	isQuiet atomic.Bool  // no visits are sent
+}
+
+// endVisits stops the story's visits, and lets those that have just been sent finish.
+func (s *storySite) endVisits() {
+	s.isQuiet.Store(true)
+	time.Sleep(time.Second)
 }
 
 // begin sends the story's visits until its pages are known to work.
