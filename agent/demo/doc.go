@@ -4,8 +4,8 @@
 // is not possible, they use unicast. The web servers and the visitors are simulated, and the demo
 // prints the results that the visitors measured.
 //
-// The default story has a front (load balancer) and four web servers. One server joins, a batch job
-// starts on another, a third crashes, and multicast stops.
+// The default story has a front, four web servers and a database host. One server joins, a batch
+// job starts on another, a third crashes, multicast stops, and a backup slows the database.
 //
 // The other story has three identical hosts, each of which is front and web server. A host joins,
 // one directory breaks on another host, a crawler overloads the farm, and the database stops. The

@@ -12,9 +12,9 @@ import (
 func demoCommand() *cli.Command {
 	return &cli.Command{
 		Name: "demo", Usage: "run a demo cluster on loopback, without root or a configuration file",
-		Description: "Runs a front (load balancer) and four web servers. They find each other by " +
-			"multicast on loopback or, where that is not possible, by unicast. Within a minute, a " +
-			"server joins, a batch job starts on another, a third crashes, and multicast stops. " +
+		Description: "Runs a front, four web servers and a database host. They find each other by " +
+			"multicast on loopback, or else by unicast. In the first 80 seconds, a server joins, a batch " +
+			"job starts on another, a third crashes, multicast stops, and a backup slows the database. " +
 			"For each event, the demo prints a command to run in a second terminal, and then the " +
 			"measured result. The agents are real. The web servers, their load and the clients are simulated.\n\n" +
 			"With --identical-hosts, each of three hosts is both front and web server. In the first " +
