@@ -2,6 +2,7 @@ package h2c
 
 import (
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"sync"
@@ -68,7 +69,7 @@ func (u *RequestBody) readEnd() error {
 		return io.ErrUnexpectedEOF
 	}
 	if u.req.Trailer != nil {
-		u.req.Trailer = u.trailers
+		maps.Copy(u.req.Trailer, u.trailers) // net/http holds on to the map
 	}
 	return io.EOF
 }
