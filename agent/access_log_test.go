@@ -97,7 +97,7 @@ func TestRecordOutcomeDoesNotAllocate(t *testing.T) {
 		"failed request without a log":   {config.Log{}, &failed, 0},
 		"with a combined line":           {combined, &plain, 0},
 		"failed request with a log line": {combined, &failed, 0},
-		"with a line of JSON":            {config.Log{Access: os.DevNull, Format: config.LogJSON}, &plain, 3},
+		"with a line of JSON":            {config.Log{Access: os.DevNull, Format: config.LogJSON}, &plain, 6}, // log/slog makes two per float
 	} {
 		t.Run(name, func(t *testing.T) {
 			a := &Agent{metrics: status.NewMetrics(nil), accessLog: accesslog.New(discardLogger), recent: new(recent.Component)}

@@ -4,7 +4,6 @@ import (
 	"fmt"
 
 	"backhand/agent/config"
-	"backhand/proxy/route"
 )
 
 // balancingConfig caches the part of the configuration that each snapshot has to process. A site
@@ -22,7 +21,7 @@ func (b *balancingConfig) reduce(cfg *config.Config) *config.Config {
 	for r := range config.BalancedRoutes(cfg) {
 		if key := fmt.Sprintf("%q %q", r.Farm, r.Chain.Text()); !seen[key] {
 			seen[key] = true
-			b.reduced.Route = append(b.reduced.Route, config.Route{Route: route.Route{Farm: r.Farm, Chain: r.Chain}})
+			b.reduced.Route = append(b.reduced.Route, config.Route{Farm: r.Farm, Chain: r.Chain})
 		}
 	}
 	return b.reduced

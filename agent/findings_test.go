@@ -19,7 +19,6 @@ import (
 	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
-	"backhand/proxy/route"
 	"backhand/status"
 )
 
@@ -91,7 +90,7 @@ func TestFindingsAboutTheCluster(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			c.parts.Taken, c.parts.Live = now, node.NewLiveSet()
 			s := node.NewSnapshot(c.parts)
-			cfg := &config.Config{Route: []config.Route{{Route: route.Route{Path: "/", Farm: "web"}}, {Route: route.Route{Path: "/x", Farm: "web"}}}}
+			cfg := &config.Config{Route: []config.Route{{Path: "/", Farm: "web"}, {Path: "/x", Farm: "web"}}}
 			noProblem := func(string) *status.PageProblem { return nil }
 			if d := cmp.Diff(c.want, append(findingTexts(diagnose.UnavailableFarms(cfg, s, noProblem, now)), findingTexts(diagnose.DuplicateNames(s, now))...)); d != "" {
 				t.Errorf("(-want +got):\n%s", d)
@@ -198,7 +197,7 @@ func TestStatusPageWarnsOfNonStickySessions(t *testing.T) {
 func TestStatisticsThatDifferInCaseAreAFinding(t *testing.T) {
 	now := time.Now()
 	chain, _ := candidacy.Builtin().Parse([]string{"byStat stat.queue"})
-	cfg := &config.Config{Route: []config.Route{{Route: route.Route{Farm: "web", Chain: chain}}}}
+	cfg := &config.Config{Route: []config.Route{{Farm: "web", Chain: chain}}}
 	for pushed, want := range map[string]int{"load1 load1 queue Own": 0, "load1 Load1": 1, "Queue": 1} {
 		farm := new(node.Farm)
 		farm.Name = "web"

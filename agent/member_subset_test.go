@@ -14,7 +14,6 @@ import (
 	"backhand/candidacy"
 	"backhand/gossip/node"
 	"backhand/proxy"
-	"backhand/proxy/route"
 )
 
 func parseChain(t *testing.T, steps ...string) *candidacy.Chain {
@@ -123,7 +122,7 @@ func TestFocusCoversAllSelectableFarms(t *testing.T) {
 			{Name: "last", Forwards: node.Forwards{Down: toFarm("web")}},
 		},
 	})
-	route := []config.Route{{Route: route.Route{Farm: "web", Chain: subset}}}
+	route := []config.Route{{Farm: "web", Chain: subset}}
 	athena := config.Athena{Listen: []string{":4446"}, Chain: subset}
 	for _, row := range []struct {
 		what string

@@ -294,8 +294,8 @@ func (h *simHost) loadConfig() (*config.Config, error) {
 	env := h.cluster.env
 	env.Writable = func(string) error { return nil }
 	env.Interfaces = sockaddr.IfAddrs{{
-		SockAddr:  sockaddr.MustIPv4Addr(h.addr.String() + "/24"),
-		Interface: net.Interface{Index: 2, Name: "eth0", Flags: net.FlagUp | net.FlagMulticast},
+		SockAddr: sockaddr.MustIPv4Addr(h.addr.String() + "/24"),
+		Index:    2, Name: "eth0", Flags: net.FlagUp | net.FlagMulticast,
 	}}
 	cfg, err := config.Parse(h.configFile(), text, env, candidacy.Builtin(), config.Lenient())
 	if err == nil {

@@ -116,7 +116,7 @@ func TestSingleSignOnInABrowser(t *testing.T) {
 	runtime.LockOSThread() // Chromium is killed when the thread that started it ends
 	defer runtime.UnlockOSThread()
 	ctx, stop := chromedp.NewExecAllocator(t.Context(), append(slices.Clone(chromedp.DefaultExecAllocatorOptions[:]),
-		chromedp.NoSandbox, chromedp.WSURLReadTimeout(time.Minute), chromedp.Flag("disable-component-update", true),
+		chromedp.NoSandbox, chromedp.Flag("disable-component-update", true),
 		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"))...)
 	defer stop()
 	ctx, closeBrowser := chromedp.NewContext(ctx)
@@ -124,12 +124,18 @@ func TestSingleSignOnInABrowser(t *testing.T) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 	defer cancel()
 	const target = "/admin/a%20b?c=1&d=%26"
+	readInto := func(text *string) chromedp.Action[chromedp.Void] {
+		return chromedp.Func(func(ctx context.Context, tab *chromedp.Target) (err error) {
+			*text, err = chromedp.Text(chromedp.CSS("#page"))(ctx, tab)
+			return err
+		})
+	}
+	const nameField = chromedp.CSS("#name")
 	var afterLogin, public string
-	if err := chromedp.Run(ctx,
-		chromedp.Navigate(front.url+target), chromedp.SendKeys("#name", "ann\r", chromedp.ByQuery),
-		chromedp.Text("#page", &afterLogin, chromedp.ByQuery),
-		chromedp.Navigate(front.url+"/"), chromedp.Text("#page", &public, chromedp.ByQuery),
-		chromedp.Navigate(front.url+"/oauth2/sign_out?rd=/admin"), chromedp.WaitVisible("#name", chromedp.ByQuery),
+	if err := chromedp.Do(ctx,
+		chromedp.Navigate(front.url+target), chromedp.SendKeys(nameField, "ann\r"), readInto(&afterLogin),
+		chromedp.Navigate(front.url+"/"), readInto(&public),
+		chromedp.Navigate(front.url+"/oauth2/sign_out?rd=/admin"), chromedp.WaitVisible(nameField),
 	); err != nil {
 		t.Fatalf("%v\nfront: %s\noauth2-proxy: %s", err, front.logText(), service.Output())
 	}

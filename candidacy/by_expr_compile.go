@@ -10,6 +10,7 @@ import (
 
 	"github.com/expr-lang/expr"
 	"github.com/expr-lang/expr/ast"
+	"github.com/expr-lang/expr/builtin"
 	"github.com/expr-lang/expr/file"
 
 	"backhand/gossip/node"
@@ -124,6 +125,9 @@ func unknownNameHint(name string) string {
 			return fmt.Sprintf("unknown metric %q; did you mean %s?", name, n.name)
 		}
 	}
+	if _, ok := builtin.Index[name]; ok {
+		return name + " is not supported"
+	}
 	return fmt.Sprintf("unknown metric %q; 'backhand functions byStat' lists them", name)
 }
 
@@ -172,7 +176,7 @@ func (c *exprChecker) check(n ast.Node) exprType {
 	return c.rejectf(n, "%s is not supported", cmp.Or(strings.TrimSpace(n.String()), "this"))
 }
 
-// checkBuiltin allows only numeric functions. The library's list functions cannot be disabled.
+// checkBuiltin allows only numeric functions.
 func (c *exprChecker) checkBuiltin(n *ast.BuiltinNode) exprType {
 	if !slices.Contains(allowedExprFuncs(), n.Name) {
 		return c.rejectf(n, "%s is not supported", n.Name)

@@ -56,7 +56,7 @@ func (c *Chain) Subset(share float64, members int) int {
 	for i := range c.steps {
 		switch s := &c.steps[i]; {
 		case s.Subset > 0:
-			return subsetSize(s.Subset, members, &node.Farm{Fleet: node.Fleet{Share: share}})
+			return subsetSize(s.Subset, members, &node.Farm{Share: share})
 		case !s.Sifts:
 			return 0
 		}

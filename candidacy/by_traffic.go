@@ -74,7 +74,7 @@ func byTraffic() Spec {
 }
 
 func makeByTraffic(a *Args) Step {
-	t := &trafficScorer{costCurve: costCurve{slope: a.Float("A", defaultCostSlope, 0), exponent: a.Float("G", defaultCostExponent, 1)}, requestWeight: a.Float("WEIGHT", 0, 1)}
+	t := &trafficScorer{slope: a.Float("A", defaultCostSlope, 0), exponent: a.Float("G", defaultCostExponent, 1), requestWeight: a.Float("WEIGHT", 0, 1)}
 	if t.slope > 1 {
 		a.Fail("A is %v, want a number from 0 to 1", t.slope)
 	}

@@ -56,8 +56,10 @@ func generateFarm(seed uint64) *generatedFarm {
 		gap:   time.Duration(10+rng.IntN(90)) * time.Millisecond,
 	}
 	nodes, direct := drawOne(rng, 0, f.size, f.size, 1+rng.IntN(f.size)), rng.IntN(3) == 0
-	service := node.Service{Farm: "web", Ready: true, Slots: drawOne(rng, 1., 2, 4, 8, 32)}
-	service.Learned = true
+	service := node.Service{
+		Farm: "web", Ready: true, Slots: drawOne(rng, 1., 2, 4, 8, 32),
+		Learned: true,
+	}
 	for i := range f.size {
 		name := fmt.Sprint("m", i)
 		if i < nodes {

@@ -22,8 +22,10 @@ func saturatePair(slots [2]float64, sharedQueue bool) (shares, means [2]float64)
 		parts: node.Parts{Taken: candidacytest.Now(), Live: node.NewLiveSet()},
 	}
 	for i, n := range slots {
-		service := node.Service{Farm: "web", Ready: true, Slots: n}
-		service.Learned = true
+		service := node.Service{
+			Farm: "web", Ready: true, Slots: n,
+			Learned: true,
+		}
 		f.parts.Nodes = append(f.parts.Nodes, &node.Node{
 			ID: node.ID{byte(i + 1)}, Name: fmt.Sprint("m", i), State: node.Up,
 			Heard: f.parts.Taken, Interval: time.Hour, Services: []node.Service{service},

@@ -2,14 +2,14 @@
 // import none of its packages.
 module backhand/contrib
 
-go 1.26.0
+go 1.27.0
 
-require github.com/quic-go/quic-go v0.66.0 // HTTP/3 client of bench's load generator
+require github.com/quic-go/quic-go v0.67.0 // HTTP/3 client of bench's load generator
 
 require (
 	github.com/quic-go/qpack v0.6.0 // indirect
-	golang.org/x/crypto v0.59.0 // indirect
-	golang.org/x/net v0.63.0 // indirect
-	golang.org/x/sys v0.50.0 // indirect
-	golang.org/x/text v0.44.0 // indirect
+	golang.org/x/crypto v0.62.0 // indirect
+	golang.org/x/net v0.65.0 // indirect
+	golang.org/x/sys v0.51.0 // indirect
+	golang.org/x/text v0.45.0 // indirect
 )

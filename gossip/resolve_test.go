@@ -231,8 +231,7 @@ func TestNamesAreLookedUpAgain(t *testing.T) {
 		b.checkAddrs("10.58.4.2:4445")
 		time.Sleep(lookupInterval * 3 / 10)
 		b.checkAddrs("10.58.4.3:4445", "10.58.4.4:4445")
-		time.Sleep(time.Hour)
-		synctest.Wait()
+		synctest.Sleep(time.Hour)
 		if got := n.count("web"); got < 110 || got > 133 { // 120 per hour, with 10% jitter
 			t.Errorf("got %d lookups in an hour, want about 120", got)
 		}
@@ -330,8 +329,7 @@ func TestSlowLookupsDoNotBlockOthers(t *testing.T) {
 		if logged := b.takeLog(); strings.Count(logged, "cannot resolve") != 5 {
 			t.Errorf("after %v: got log:\n%s\nwant 5 failures", lookupTimeout, logged)
 		}
-		time.Sleep(minLookupRetryDelay * 3 / 2)
-		synctest.Wait()
+		synctest.Sleep(minLookupRetryDelay * 3 / 2)
 		before := time.Now()
 		pending, _ := n.inFlight()
 		b.close()
@@ -382,8 +380,7 @@ func TestSetPeersKeepsResolvedAddresses(t *testing.T) {
 		time.Sleep(time.Second)
 		b.checkAddrs("10.58.4.8:4445", "10.58.4.2:4445", "10.58.4.4:4445")
 		asked := n.count("old")
-		time.Sleep(time.Hour)
-		synctest.Wait()
+		synctest.Sleep(time.Hour)
 		if n.count("old") != asked {
 			t.Error("a removed name is still being looked up")
 		}

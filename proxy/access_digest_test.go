@@ -27,10 +27,11 @@ func TestAccessDigestsMatchReleasedVersions(t *testing.T) {
 		{"users", admin(route.Rules{Users: "/etc/users"}), 27121},
 		{"answer", []route.Route{{Files: []string{".git", ".env"}, Answer: 404}}, 58829},
 		{"all together", []route.Route{
-			{Host: []string{"b.test", "*.a.test"}, Listen: []uint16{80}, Path: "/a", When: `method == "POST"`, Rules: route.Rules{
+			{
+				Host: []string{"b.test", "*.a.test"}, Listen: []uint16{80}, Path: "/a", When: `method == "POST"`,
 				Deny: office[:1], Allow: office, ClientCert: true, Rate: perSecond, Users: "/etc/users",
-			}},
-			{Path: "/a/public", Rules: route.Rules{NoInherit: true}},
+			},
+			{Path: "/a/public", NoInherit: true},
 			{PathRegex: `^/b/\d+`, Answer: 403},
 		}, 35981},
 	} {

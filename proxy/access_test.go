@@ -17,14 +17,14 @@ func TestInheritedAccessRules(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		open := route.Rules{NoInherit: true}
 		l.startHopWithSite(l.siteWithRoutes(
-			route.Route{Farm: "web", To: "/root", Rules: route.Rules{Allow: networks("192.0.2.0/24"), Deny: networks(banned + "/32")}},
+			route.Route{Farm: "web", To: "/root", Allow: networks("192.0.2.0/24"), Deny: networks(banned + "/32")},
 			route.Route{Path: "/released", Farm: "web", Rules: open},
 			route.Route{Path: "/cart", Farm: "web"},
 			route.Route{Path: "/cart/api", Farm: "web"},
-			route.Route{Path: "/partners", Farm: "web", Rules: route.Rules{Allow: networks("0.0.0.0/0")}},
+			route.Route{Path: "/partners", Farm: "web", Allow: networks("0.0.0.0/0")},
 			route.Route{Path: "/health", Rules: open},
 			route.Route{Path: "/health/db", Farm: "web"},
-			route.Route{Files: []string{"*.sql"}, Rules: route.Rules{Allow: networks(office + "/32")}},
+			route.Route{Files: []string{"*.sql"}, Allow: networks(office + "/32")},
 			route.Route{Path: "/private", Answer: 403},
 			route.Route{Path: "/private", When: `query("canary") != ""`, Farm: "web"},
 			route.Route{Path: "/old", Answer: 410},

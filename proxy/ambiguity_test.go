@@ -38,10 +38,10 @@ func TestOnlyRealAmbiguityIsRejected(t *testing.T) {
 		"bypasses a rule":                 {[]route.Route{{Farm: "web", Rules: office}, {PathRegex: oneSegment, Farm: "web", Rules: open}}, "/p/a%2Fb/x", rejected},
 		"two equal rates":                 {[]route.Route{{Farm: "web", Rules: rate}, {Path: "/p", Rules: rate}}, "/p%2Fa", rejected},
 		"a redirect to TLS":               {[]route.Route{root, {Path: "/p", Redirect: route.RedirectHTTPS}}, "/p%2Fa", rejected},
-		"one more header":                 {[]route.Route{root, {PathRegex: oneSegment, Rules: route.Rules{RequestFields: header, ResponseFields: header}}}, "/p/a%2Fb/x", "/p/a%2Fb/x"},
-		"bypasses a request header rule":  {[]route.Route{root, {Path: "/p", Rules: route.Rules{RequestFields: header}}}, "/p%2Fa", rejected},
-		"bypasses a response header rule": {[]route.Route{root, {Path: "/p", Rules: route.Rules{ResponseFields: header}}}, "/p%2Fa", rejected},
-		"a header is moved":               {[]route.Route{root, {Path: "/p", Rules: route.Rules{RequestFields: header}}}, "/p/..%2Fa", rejected},
+		"one more header":                 {[]route.Route{root, {PathRegex: oneSegment, RequestFields: header, ResponseFields: header}}, "/p/a%2Fb/x", "/p/a%2Fb/x"},
+		"bypasses a request header rule":  {[]route.Route{root, {Path: "/p", RequestFields: header}}, "/p%2Fa", rejected},
+		"bypasses a response header rule": {[]route.Route{root, {Path: "/p", ResponseFields: header}}, "/p%2Fa", rejected},
+		"a header is moved":               {[]route.Route{root, {Path: "/p", RequestFields: header}}, "/p/..%2Fa", rejected},
 		"bypasses a rewrite":              {[]route.Route{root, {Path: "/p", Farm: "web", To: "/v2"}}, "/p%2Fa", rejected},
 		"a displaced prefix":              {[]route.Route{root, {Path: "/p/q", Farm: "web", To: "/v2"}}, "/a/../p/q/x", rejected},
 		"under a rewrite":                 {[]route.Route{{Path: "/p", Farm: "web", To: "/v2"}, {PathRegex: oneSegment, Path: "/p", Rules: slow}}, "/p/a%2Fb/x", "/v2/a%2Fb/x"},
@@ -88,7 +88,7 @@ func TestAmbiguousPathCannotReachAProtectedFallback(t *testing.T) {
 		l.startHopWithSite(l.siteWithRoutes(
 			route.Route{Farm: "shop"},
 			route.Route{Path: "/p", Farm: "shop"},
-			route.Route{Path: "/staff", Farm: "web", To: "/p/admin", Rules: route.Rules{Allow: networks("203.0.113.0/28")}},
+			route.Route{Path: "/staff", Farm: "web", To: "/p/admin", Allow: networks("203.0.113.0/28")},
 		), echoTarget)
 		for target, want := range map[string]int{"/p/a": 200, "/p%2Fa": 200, "/p/admin": 503, "/p%2Fadmin": 503} {
 			if got := l.get(target).StatusCode; got != want {
@@ -104,10 +104,10 @@ func TestAmbiguousPathMeetsForwardAuth(t *testing.T) {
 		lenient := l.forwardAuth()
 		lenient.AllowAmbiguousPaths = true
 		l.startHopWithSite(l.siteWithRoutes(
-			route.Route{Farm: "web", Rules: route.Rules{ForwardAuth: lenient}},
-			route.Route{PathRegex: `^/p/[^/]+/x$`, Rules: route.Rules{ResponseHead: time.Hour}},
-			route.Route{Path: "/strict", Rules: route.Rules{ForwardAuth: l.forwardAuth()}},
-			route.Route{Path: "/open", Rules: route.Rules{NoInherit: true}},
+			route.Route{Farm: "web", ForwardAuth: lenient},
+			route.Route{PathRegex: `^/p/[^/]+/x$`, ResponseHead: time.Hour},
+			route.Route{Path: "/strict", ForwardAuth: l.forwardAuth()},
+			route.Route{Path: "/open", NoInherit: true},
 		), echoTarget)
 		for target, want := range map[string][2]int{
 			"/p/a%2Fb/x": {401, 200}, "/strict%2Fa": {400, 400}, "/strict/a%2Fb": {400, 400}, "/open/..%2Fa": {400, 400},
@@ -133,9 +133,11 @@ func TestEncodedSlashesOpenNoDestination(t *testing.T) {
 		oneOf := func(values ...string) string { return rapid.SampledFrom(values).Draw(t, "value") }
 		list := []route.Route{{Farm: "web", Chain: chain}}[:rapid.IntRange(0, 1).Draw(t, "root")]
 		for range 4 {
-			r := route.Route{Path: oneOf("/", "/a", "/b", "/a/b"), Farm: oneOf("web", "web", "web", "api", ""), Chain: chain}
-			r.NoInherit = rapid.IntRange(0, 2).Draw(t, "inherit") == 2
-			r.To = oneOf("", "", "/", "/b")
+			r := route.Route{
+				Path: oneOf("/", "/a", "/b", "/a/b"), Farm: oneOf("web", "web", "web", "api", ""), Chain: chain,
+				NoInherit: rapid.IntRange(0, 2).Draw(t, "inherit") == 2,
+				To:        oneOf("", "", "/", "/b"),
+			}
 			if oneOf("", "pattern") != "" {
 				r.PathRegex, r.To = oneOf(`^/[ab]/([^/]+)$`, `^/[ab]/(.+)$`), oneOf("", "/{path.1}", "/b/{path.1}")
 			}

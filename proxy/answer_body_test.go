@@ -18,18 +18,20 @@ func siteWithBodies(l *lab) *Settings {
 	responses.Compress, responses.CompressMinSize = []string{"gzip"}, 1
 	return &Settings{Responses: responses, Routes: l.routes(
 		route.Route{Farm: "web", Chain: l.chain()},
-		route.Route{Path: "/matrix", Answer: 200, Rules: route.Rules{
+		route.Route{
+			Path: "/matrix", Answer: 200,
 			Body: matrixServer, ContentType: "application/json",
 			ResponseFields: []route.Field{{Name: "Access-Control-Allow-Origin", Value: "*"}},
-		}},
-		route.Route{Path: "/retyped", Answer: 200, Rules: route.Rules{
+		},
+		route.Route{
+			Path: "/retyped", Answer: 200,
 			Body: "a", ResponseFields: []route.Field{{Name: "Content-Type", Value: "text/css"}},
-		}},
-		route.Route{Path: "/gone", Answer: 410, Rules: route.Rules{Body: "gone"}},
-		route.Route{Path: "/empty", Answer: 404, Rules: route.Rules{ContentType: "text/plain"}},
-		route.Route{Path: "/private", Answer: 200, Rules: route.Rules{Body: "secret", Allow: []netip.Prefix{}}},
-		route.Route{Path: "/closed", Answer: 403, Rules: route.Rules{Body: "closed"}},
-		route.Route{Path: "/closed/inner", Answer: 200, Rules: route.Rules{Body: "secret"}},
+		},
+		route.Route{Path: "/gone", Answer: 410, Body: "gone"},
+		route.Route{Path: "/empty", Answer: 404, ContentType: "text/plain"},
+		route.Route{Path: "/private", Answer: 200, Body: "secret", Allow: []netip.Prefix{}},
+		route.Route{Path: "/closed", Answer: 403, Body: "closed"},
+		route.Route{Path: "/closed/inner", Answer: 200, Body: "secret"},
 	)}
 }
 
@@ -91,11 +93,11 @@ func TestExplainShowsAnswerBody(t *testing.T) {
 
 func TestInvalidAnswerBodyIsRejected(t *testing.T) {
 	for _, r := range []route.Route{
-		{Rules: route.Rules{Body: "a"}},
-		{Answer: 204, Rules: route.Rules{Body: "a"}},
-		{Answer: 304, Rules: route.Rules{Body: "a"}},
-		{Answer: 302, Redirect: "/b", Rules: route.Rules{Body: "a"}},
-		{Answer: 200, Rules: route.Rules{ContentType: "a/b\r\nC: d"}},
+		{Body: "a"},
+		{Answer: 204, Body: "a"},
+		{Answer: 304, Body: "a"},
+		{Answer: 302, Redirect: "/b", Body: "a"},
+		{Answer: 200, ContentType: "a/b\r\nC: d"},
 	} {
 		if _, err := NewRoutes([]route.Route{r}); err == nil {
 			t.Errorf("%+v is accepted", r)
@@ -109,7 +111,7 @@ func TestAnswerBodyKeepsAccessDigest(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		digest := func(body string) uint16 {
 			return (&Settings{Listeners: []Listener{{}}, Routes: l.routes(
-				route.Route{Farm: "web", Chain: l.chain()}, route.Route{Path: "/a", Answer: 403, Rules: route.Rules{Body: body}},
+				route.Route{Farm: "web", Chain: l.chain()}, route.Route{Path: "/a", Answer: 403, Body: body},
 			)}).AccessDigests()["web"]
 		}
 		if with, without := digest("no"), digest(""); with != without || with == 0 {

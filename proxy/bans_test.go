@@ -20,7 +20,7 @@ func TestBanAppliesToEveryRequest(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		site := l.siteWithRoutes(
 			route.Route{Path: "/web", Farm: "web"}, route.Route{Path: "/.well-known", Farm: "web"},
-			route.Route{Path: "/open", Farm: "web", Rules: route.Rules{NoInherit: true}},
+			route.Route{Path: "/open", Farm: "web", NoInherit: true},
 			route.Route{Path: "/moved", Redirect: "https://example.com/"},
 			route.Route{Path: "/answer", Answer: 204},
 		)

@@ -80,8 +80,8 @@ func inBufferLab(t *testing.T, site Settings, server http.HandlerFunc, test func
 					b.busy.Store(int64(time.Since(start)))
 				}))
 				s.BufferDir = dir + s.BufferDir
-				s.Routes = l.routes(route.Route{Farm: "web", Chain: l.chain(), Rules: route.Rules{Buffer: route.BufferBoth}},
-					route.Route{Path: "/unbuffered", Rules: route.Rules{Buffer: route.BufferNone}})
+				s.Routes = l.routes(route.Route{Farm: "web", Chain: l.chain(), Buffer: route.BufferBoth},
+					route.Route{Path: "/unbuffered", Buffer: route.BufferNone})
 				b.front = l.startFrontAndMember(&s, ConnSettings{})
 				test(t, b)
 				time.Sleep(time.Minute)
@@ -145,8 +145,8 @@ func TestUploadOfUnknownLengthIsBufferedByDefault(t *testing.T) {
 	inBufferLab(t, Settings{BufferMax: 400_000}, server, func(t *testing.T, b *bufferLab) {
 		s := b.front.site.Load().Settings
 		s.Routes = b.routes(route.Route{Farm: "web", Chain: b.chain()},
-			route.Route{Path: "/streamed", Rules: route.Rules{Buffer: route.BufferNone}},
-			route.Route{Path: "/response", Rules: route.Rules{Buffer: route.BufferResponse}})
+			route.Route{Path: "/streamed", Buffer: route.BufferNone},
+			route.Route{Path: "/response", Buffer: route.BufferResponse})
 		b.front.SetSite(&s)
 		for _, tc := range []struct {
 			path, contentType string
@@ -249,7 +249,7 @@ func TestBufferedRequestIsRetriedWhole(t *testing.T) {
 		l.serveH2C(h2cAddr, http.HandlerFunc(echo))
 		l.addPhysical("web", "a", "http://"+originAt(0))
 		l.addPhysical("web", "b", "h2c://"+h2cAddr)
-		route := route.Route{Farm: "web", Chain: l.chain("order a b"), Rules: route.Rules{Buffer: route.BufferRequest}}
+		route := route.Route{Farm: "web", Chain: l.chain("order a b"), Buffer: route.BufferRequest}
 		l.serveAgent("front", frontAddr, &Settings{Routes: l.routes(route), BufferDir: t.TempDir()})
 		text := fmt.Sprintf("%x", body)
 		for method, retried := range map[string]bool{"PUT": true, "POST": false} {

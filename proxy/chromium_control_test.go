@@ -14,7 +14,7 @@ import (
 )
 
 // openInBrowser opens url in a new Chromium process and returns the result that the page reports.
-func openInBrowser(t *testing.T, url string) (said string) {
+func openInBrowser(t *testing.T, url string) string {
 	t.Helper()
 	opts := append(slices.Clone(chromedp.DefaultExecAllocatorOptions[:]),
 		chromedp.NoSandbox, // the test may be root
@@ -31,7 +31,17 @@ func openInBrowser(t *testing.T, url string) (said string) {
 	defer end()
 	ctx, cancel := context.WithTimeoutCause(ctx, 40*time.Second, errors.New("Chromium took too long"))
 	defer cancel()
-	if err := chromedp.Run(ctx, chromedp.Navigate(url), chromedp.Poll("window.said", &said)); err != nil {
+	return visitPage(ctx, t, url)
+}
+
+// visitPage opens url in the browser of ctx and returns the result that the page reports.
+func visitPage(ctx context.Context, t *testing.T, url string) (said string) {
+	t.Helper()
+	err := chromedp.Do(ctx, chromedp.Navigate(url))
+	if err == nil {
+		said, err = chromedp.Run(ctx, chromedp.Poll[string]("window.said"))
+	}
+	if err != nil {
 		t.Fatalf("visit %s: %v (%v)", url, err, context.Cause(ctx))
 	}
 	return said

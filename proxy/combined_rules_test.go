@@ -39,7 +39,7 @@ func TestRewriteAndResponseRulesAfterRetryOrHedge(t *testing.T) {
 					rules.InterceptErrors, rules.Compress = new(true), []string{"gzip"}
 					l.serveAgent("front", frontAddr, &Settings{Responses: rules, BufferDir: t.TempDir(), Routes: l.routes(route.Route{
 						PathRegex: `^/(.*)`, Farm: "web", To: "/v2/{path.1}?id={path.1}&{query}",
-						Chain: l.chain("order m0 m1"), Hedge: true, RetryOn: []int{503}, Rules: route.Rules{Buffer: buffer},
+						Chain: l.chain("order m0 m1"), Hedge: true, RetryOn: []int{503}, Buffer: buffer,
 					})})
 					l.sendAtRate(100, usualTime+time.Millisecond, "/a") // builds up the budget for one hedged request
 

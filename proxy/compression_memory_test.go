@@ -114,8 +114,7 @@ func TestLongResponsesCannotTakeAllEncoders(t *testing.T) {
 						t.Errorf("%s %s: response %d is corrupt", version, target, i)
 					}
 				}
-				time.Sleep(2 * time.Second)
-				synctest.Wait()
+				synctest.Sleep(2 * time.Second)
 				if h.memory.Encoders.Used() != 0 {
 					t.Fatalf("%s %s: %d bytes are still reserved", version, target, h.memory.Encoders.Used())
 				}

@@ -35,11 +35,11 @@ func compressingSite(l *lab) *Settings {
 	return &Settings{
 		Responses: &route.ResponseRules{Compress: []string{"zstd", "gzip"}},
 		Routes: l.routes(route.Route{Farm: "web", Chain: l.chain()},
-			route.Route{Path: "/off", Rules: route.Rules{Responses: &route.ResponseRules{Compress: []string{}}}},
-			route.Route{Path: "/buffered", Rules: route.Rules{Buffer: route.BufferResponse}},
-			route.Route{Path: "/events", Rules: route.Rules{Responses: &route.ResponseRules{CompressTypes: []string{"text/event-stream"}}}},
-			route.Route{Path: "/vary", Rules: route.Rules{ResponseFields: []route.Field{{Name: "Vary", Value: "Origin"}}}},
-			route.Route{Path: "/secret", Rules: route.Rules{ResponseFields: []route.Field{{Name: "Cache-Control", Value: "no-transform"}}}}),
+			route.Route{Path: "/off", Responses: &route.ResponseRules{Compress: []string{}}},
+			route.Route{Path: "/buffered", Buffer: route.BufferResponse},
+			route.Route{Path: "/events", Responses: &route.ResponseRules{CompressTypes: []string{"text/event-stream"}}},
+			route.Route{Path: "/vary", ResponseFields: []route.Field{{Name: "Vary", Value: "Origin"}}},
+			route.Route{Path: "/secret", ResponseFields: []route.Field{{Name: "Cache-Control", Value: "no-transform"}}}),
 	}
 }
 

@@ -90,11 +90,7 @@ func browse(t *testing.T, way []string, urls map[string]string) (said []string) 
 	ctx, cancel := context.WithTimeoutCause(ctx, 60*time.Second, errors.New("Chromium took too long"))
 	defer cancel()
 	for _, scheme := range way {
-		var s string
-		if err := chromedp.Run(ctx, chromedp.Navigate(urls[scheme]), chromedp.Poll("window.said", &s)); err != nil {
-			t.Fatalf("visit %s: %v (%v)", urls[scheme], err, context.Cause(ctx))
-		}
-		said = append(said, s)
+		said = append(said, visitPage(ctx, t, urls[scheme]))
 	}
 	return said
 }

@@ -39,7 +39,7 @@ func (h *Proxy) runFetch(f *copies.Fetch) (r copies.Result) {
 	if _, err := h1.ParseRequest(f.Head, &x.site.agentLimits, &x.req); err != nil {
 		return r
 	}
-	x.copier = &copier{hedgeDownstream: hedgeDownstream{ctx: f.Context}, fetch: f}
+	x.copier = &copier{ctx: f.Context, fetch: f}
 	x.outcome.Copy = copyFetch
 	x.ignoreLoadLimits = f.Member != "" // a refusal would send it to another member
 	x.serve(x.copier, newCopierConn(f.Key, f.Client, f.Local))

@@ -81,7 +81,7 @@ func after(wait time.Duration, h http.HandlerFunc) http.HandlerFunc {
 }
 
 func (l *lab) copyingSite(edit func(*route.Route)) *Settings {
-	r := route.Route{Farm: "web", Chain: l.chain(), Rules: route.Rules{KeepCopies: 24 * time.Hour}}
+	r := route.Route{Farm: "web", Chain: l.chain(), KeepCopies: 24 * time.Hour}
 	if edit != nil {
 		edit(&r)
 	}
@@ -121,8 +121,7 @@ func (s *copiedSite) visit(target string, fields ...string) reply {
 func (s *copiedSite) nominate(target string, fields ...string) {
 	s.visit(target, fields...)
 	s.visit(target, fields...)
-	time.Sleep(5 * time.Second)
-	synctest.Wait()
+	synctest.Sleep(5 * time.Second)
 }
 
 func isCopy(r reply) bool { return r.Header.Get("Cache-Status") != "" }
@@ -453,7 +452,7 @@ func TestCopySurvivesMaintenanceAndAUsersRedirect(t *testing.T) {
 		time.Sleep(time.Second)
 		s.run(failWith(500))
 		s.front.SetSite(s.siteWithRoutes(
-			route.Route{Name: "closed", When: `method == "GET"`, Answer: 503}, route.Route{Farm: "web", Rules: route.Rules{KeepCopies: time.Hour}}))
+			route.Route{Name: "closed", When: `method == "GET"`, Answer: 503}, route.Route{Farm: "web", KeepCopies: time.Hour}))
 		if isCopy(s.visit("/")) {
 			t.Error("a copy has replaced the maintenance page")
 		}

@@ -16,12 +16,12 @@ func TestInheritAppliesTheRulesOfTheDestination(t *testing.T) {
 		l.startHopWithSite(l.siteWithRoutes(
 			route.Route{Farm: "web"},
 			route.Route{Path: "/en", Farm: "web", To: "/"},
-			route.Route{Path: "/released", Farm: "web", To: "/", Rules: route.Rules{NoInherit: true}},
-			route.Route{Path: "/en/admin/logo", Rules: route.Rules{NoInherit: true}},
+			route.Route{Path: "/released", Farm: "web", To: "/", NoInherit: true},
+			route.Route{Path: "/en/admin/logo", NoInherit: true},
 			route.Route{Path: "/admin", Rules: guarded},
 			route.Route{Path: "/admin/reports", Farm: "other"},
 			route.Route{Path: "/admin/old", Redirect: "/"},
-			route.Route{Path: "/partners", Farm: "web", To: "/admin/shared", Rules: route.Rules{Allow: networks(partner + "/32")}},
+			route.Route{Path: "/partners", Farm: "web", To: "/admin/shared", Allow: networks(partner + "/32")},
 			route.Route{Path: "/staff", Farm: "web", To: "/backoffice", Rules: guarded},
 			route.Route{Path: "/actuator", Answer: 404},
 			route.Route{Path: "/health", Farm: "web", To: "/actuator/health"},
@@ -73,9 +73,9 @@ func TestInheritKeepsRequestsFromAProtectedFallback(t *testing.T) {
 		l.farms = []node.FarmInfo{{Name: "shop", Forwards: node.Forwards{Down: node.Forward{Farm: "web"}}}}
 		l.startHopWithSite(l.siteWithRoutes(
 			route.Route{Farm: "web"},
-			route.Route{Path: "/admin", Rules: route.Rules{Allow: networks("203.0.113.0/28")}},
+			route.Route{Path: "/admin", Allow: networks("203.0.113.0/28")},
 			route.Route{Path: "/shop", Farm: "shop", To: "/"},
-			route.Route{Path: "/released", Farm: "shop", To: "/", Rules: route.Rules{NoInherit: true}},
+			route.Route{Path: "/released", Farm: "shop", To: "/", NoInherit: true},
 		), respondWithName("web"))
 		for target, want := range map[string]int{"/shop/a": 200, "/shop/admin": 503, "/released/admin": 200} {
 			if got := l.get(target).StatusCode; got != want {
@@ -118,8 +118,10 @@ func TestRulesOfOneRewriteAmongManyApply(t *testing.T) {
 	} {
 		list := []route.Route{{Farm: "web", Chain: emptyChain(t)}}
 		for _, n := range []string{"1", "2", "12", "21"} {
-			r := route.Route{Path: "/p" + n, Farm: "web", Chain: emptyChain(t), To: strings.ReplaceAll(target, "N", n)}
-			r.Allow = networks("10.0.0." + n + "/32")
+			r := route.Route{
+				Path: "/p" + n, Farm: "web", Chain: emptyChain(t), To: strings.ReplaceAll(target, "N", n),
+				Allow: networks("10.0.0." + n + "/32"),
+			}
 			if strings.Contains(target, "{") {
 				r.PathRegex = "^" + r.Path + "/(.*)$"
 			}

@@ -35,12 +35,13 @@ func siteWithPages(l *lab) *Settings {
 	return &Settings{Responses: errorPageRules(l.t, "site", "4xx", "5xx", "504"), Routes: l.routes(
 		route.Route{Farm: "web", Chain: l.chain()},
 		route.Route{Path: "/empty", Farm: "none", Chain: l.chain()},
-		route.Route{Path: "/maintenance", Answer: 503, Rules: route.Rules{
+		route.Route{
+			Path: "/maintenance", Answer: 503,
 			Responses: errorPageRules(l.t, "route", "5xx"), ResponseFields: []route.Field{{Name: "Retry-After", Value: "600"}},
-		}},
+		},
 		route.Route{Path: "/ping", Answer: 200},
-		route.Route{Path: "/denied", Rules: route.Rules{Allow: []netip.Prefix{}}},
-		route.Route{Path: "/login", Rules: route.Rules{Users: "/nonexistent"}},
+		route.Route{Path: "/denied", Allow: []netip.Prefix{}},
+		route.Route{Path: "/login", Users: "/nonexistent"},
 		route.Route{Path: "/empty/api", Rules: rules(&route.ResponseRules{ErrorPages: map[string]*errorpage.Page{"5xx": nil}})},
 		route.Route{Path: "/intercept", Rules: rules(&route.ResponseRules{InterceptErrors: new(true)})},
 		route.Route{Path: "/intercept/not", Rules: rules(&route.ResponseRules{InterceptErrors: new(false)})},

@@ -17,7 +17,7 @@ func (h *Proxy) recordHandshake(t *trackedConn, serverName string, cert *tls.Cer
 		serverName = t.local.Addr().Unmap().String()
 	}
 	h.handshakes.Record(handshake.Result{
-		Site:   handshake.Site{Listener: t.info.listener, Name: serverName},
+		Listener: t.info.listener, Name: serverName,
 		Client: node.ClientKey(t.client.Addr()), Certificate: cert, Err: err,
 	}, h.cfg.Now())
 }

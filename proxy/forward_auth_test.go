@@ -80,8 +80,8 @@ func (l *lab) forwardAuth() *route.ForwardAuth {
 // /admin/open.
 func (l *lab) siteWithAuth(a *route.ForwardAuth, more ...route.Route) *Settings {
 	return l.siteWithRoutes(append(more,
-		route.Route{Path: "/admin", Rules: route.Rules{ForwardAuth: a}},
-		route.Route{Path: "/admin/open", Rules: route.Rules{NoInherit: true}},
+		route.Route{Path: "/admin", ForwardAuth: a},
+		route.Route{Path: "/admin/open", NoInherit: true},
 		route.Route{Farm: "web"})...)
 }
 
@@ -379,10 +379,10 @@ func TestForwardAuthWithOtherRoutes(t *testing.T) {
 			route.Route{Path: "/en", Farm: "web", To: "/"},
 			route.Route{PathRegex: "^/old/(.*)", Farm: "web", To: "/admin/{path.1}"},
 			route.Route{Path: "/admin/down", Farm: "down"},
-			route.Route{Path: "/admin/office", Rules: route.Rules{Allow: networks("198.51.100.0/24")}},
-			route.Route{Path: "/admin/named", Rules: route.Rules{RequestFields: []route.Field{{Name: "X-Name", Value: "{header.Remote-User}"}}}},
-			route.Route{Host: []string{"example.com"}, Path: "/admin/twice", Rules: route.Rules{ForwardAuth: l.forwardAuth()}},
-			route.Route{Path: "/admin/twice", Rules: route.Rules{ForwardAuth: l.forwardAuth()}}))
+			route.Route{Path: "/admin/office", Allow: networks("198.51.100.0/24")},
+			route.Route{Path: "/admin/named", RequestFields: []route.Field{{Name: "X-Name", Value: "{header.Remote-User}"}}},
+			route.Route{Host: []string{"example.com"}, Path: "/admin/twice", ForwardAuth: l.forwardAuth()},
+			route.Route{Path: "/admin/twice", ForwardAuth: l.forwardAuth()}))
 		l.setView("front", []node.FarmInfo{farmInfo("down", node.Standing{}, "web", "web")}, nil)
 		for _, path := range []string{"/en/admin/x", "/old/x", "/admin/down", "/admin/twice"} {
 			if r := l.get(path); r.StatusCode != 401 {
@@ -409,7 +409,7 @@ func TestForwardAuthAsksEachDifferentService(t *testing.T) {
 		lenient := l.forwardAuth()
 		lenient.Target = "/anyone"
 		h.SetSite(l.siteWithAuth(l.forwardAuth(),
-			route.Route{PathRegex: "^/old/(.*)", Farm: "web", To: "/admin/{path.1}", Rules: route.Rules{ForwardAuth: lenient}}))
+			route.Route{PathRegex: "^/old/(.*)", Farm: "web", To: "/admin/{path.1}", ForwardAuth: lenient}))
 		s.respondWith(func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path != lenient.Target {
 				w.WriteHeader(http.StatusForbidden)
@@ -429,7 +429,7 @@ func TestForwardAuthAsksOnceForAllAttempts(t *testing.T) {
 		l.serve("10.0.2.1:80", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(503) }))
 		l.serve("10.0.2.2:80", http.HandlerFunc(echo))
 		l.serveAgent("front", frontAddr, &Settings{Routes: l.routes(route.Route{
-			Farm: "web", Chain: l.chain("order bad good"), RetryOn: []int{503}, Rules: route.Rules{ForwardAuth: l.forwardAuth()},
+			Farm: "web", Chain: l.chain("order bad good"), RetryOn: []int{503}, ForwardAuth: l.forwardAuth(),
 		})})
 		r := l.get("/", annsSession)
 		if !slices.Equal(echoedHeader(r.body, "Remote-User"), []string{"ann"}) || l.outcome().Attempts != 2 || len(s.takeRequests()) != 1 {
@@ -440,7 +440,7 @@ func TestForwardAuthAsksOnceForAllAttempts(t *testing.T) {
 
 func TestForwardAuthPrecedesTheBody(t *testing.T) {
 	inAuthLab(t, func(t *testing.T, l *lab, s *authService, h *Proxy) {
-		h.SetSite(l.siteWithAuth(l.forwardAuth(), route.Route{Path: "/admin/buffered", Rules: route.Rules{Buffer: route.BufferBoth}}))
+		h.SetSite(l.siteWithAuth(l.forwardAuth(), route.Route{Path: "/admin/buffered", Buffer: route.BufferBoth}))
 		for _, path := range []string{"/admin", "/admin/buffered"} {
 			fields := []string{"Content-Length: 4", "Expect: 100-continue"}
 			if r := l.send(rawRequest("POST", path, fields...)); r.StatusCode != 401 {
@@ -542,7 +542,7 @@ func TestForwardAuthIsExplainedAndAudited(t *testing.T) {
 		if e.Status != 0 || !slices.Contains(e.Rules, want) || s.takeRequests() != nil {
 			t.Errorf("got %+v, or the service was asked", e)
 		}
-		bypasses := l.siteWithRoutes(route.Route{Farm: "web"}, route.Route{Host: []string{"a.test"}, Rules: route.Rules{ForwardAuth: l.forwardAuth()}}).Bypasses()
+		bypasses := l.siteWithRoutes(route.Route{Farm: "web"}, route.Route{Host: []string{"a.test"}, ForwardAuth: l.forwardAuth()}).Bypasses()
 		if len(bypasses) != 1 || !slices.Equal(bypasses[0].Settings, []string{"forward_auth"}) {
 			t.Errorf("got the bypasses %+v", bypasses)
 		}
@@ -581,7 +581,7 @@ func TestForwardAuthChecksAHeldRequestWithItsOriginalHeaders(t *testing.T) {
 		f.publish()
 		a.CopyHeaders = []string{"Authorization", "Remote-User"}
 		reload := func() {
-			f.front.SetSite(l.siteWithRoutes(route.Route{Farm: "web", Rules: route.Rules{Hold: holdTime, ForwardAuth: a}}))
+			f.front.SetSite(l.siteWithRoutes(route.Route{Farm: "web", Hold: holdTime, ForwardAuth: a}))
 			time.Sleep(time.Second)
 		}
 		reload()

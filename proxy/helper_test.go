@@ -166,7 +166,7 @@ func (l *lab) webSite(steps ...string) *Settings {
 
 // streamingRoutes returns routes that only set buffer = false.
 func (l *lab) streamingRoutes() *Routes {
-	return l.routes(route.Route{Rules: route.Rules{Buffer: route.BufferNone}})
+	return l.routes(route.Route{Buffer: route.BufferNone})
 }
 
 func idOf(name string) node.ID {

@@ -36,7 +36,7 @@ type holdFarm struct {
 // the front itself is the member, or "default" if in addition the route names no farm.
 func newHoldFarm(l *lab, kind string) *holdFarm {
 	f := &holdFarm{lab: l, site: new(Settings)}
-	route := route.Route{Farm: "web", Chain: l.chain("shuffle"), Rules: route.Rules{Hold: holdTime}}
+	route := route.Route{Farm: "web", Chain: l.chain("shuffle"), Hold: holdTime}
 	switch kind {
 	case "self", "default":
 		l.addNode("front", frontAddr, "web")
@@ -217,7 +217,7 @@ func TestHoldPrecedesFallbacks(t *testing.T) {
 func TestHoldIgnoresChainThatRejectsUsableMember(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		f := newHoldFarm(l, "static")
-		f.front.SetSite(&Settings{Routes: l.routes(route.Route{Farm: "web", Chain: l.chain("none"), Rules: route.Rules{Hold: holdTime}})})
+		f.front.SetSite(&Settings{Routes: l.routes(route.Route{Farm: "web", Chain: l.chain("none"), Hold: holdTime})})
 		if res := l.get("/"); res.StatusCode != 503 || l.outcome().Hold != "" {
 			t.Errorf("status %d, outcome %+v", res.StatusCode, l.outcome())
 		}
@@ -307,7 +307,7 @@ func TestHoldSeesReload(t *testing.T) {
 			l.serve("10.0.0.3:80", http.HandlerFunc(countBody))
 			f.publish()
 			chain := l.chain("shuffle")
-			f.front.SetSite(&Settings{Routes: l.routes(route.Route{Farm: "web", Chain: chain, Rules: route.Rules{Hold: holdTime, Rate: oncePerHour}})})
+			f.front.SetSite(&Settings{Routes: l.routes(route.Route{Farm: "web", Chain: chain, Hold: holdTime, Rate: oncePerHour})})
 			done := f.start(postOf(10))
 			f.front.SetSite(&Settings{Routes: l.routes(route.Route{Farm: "green", Chain: chain, Rules: rules})})
 			if res := <-done; res.StatusCode != want || (want == 200 && res.body != "10") || l.outcome().Held > time.Second {
@@ -322,7 +322,7 @@ func TestHoldAppliesNewBodyLimitToChunkedBody(t *testing.T) {
 		f := newHoldFarm(l, "static")
 		done := f.start(rawRequest("POST", "/", "Transfer-Encoding: chunked") + "a\n0123456789\n0\n\n")
 		f.wantHeld(1)
-		f.front.SetSite(&Settings{Routes: l.routes(route.Route{Farm: "web", Chain: l.chain("shuffle"), Rules: route.Rules{MaxBody: 5}})})
+		f.front.SetSite(&Settings{Routes: l.routes(route.Route{Farm: "web", Chain: l.chain("shuffle"), MaxBody: 5})})
 		l.serve(heldOrigin, http.HandlerFunc(countBody))
 		if res := <-done; res.StatusCode != 413 {
 			t.Errorf("got %d %q, want 413", res.StatusCode, res.body)

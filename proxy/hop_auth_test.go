@@ -514,7 +514,7 @@ func newSignatureFuzzer() *signatureFuzzer {
 // The request method parses the given request headers into an exchange. It returns nil if the
 // headers are invalid.
 func (z *signatureFuzzer) request(head string) *exchange {
-	x := &exchange{requestState: requestState{h: z.h}}
+	x := &exchange{h: z.h}
 	if _, err := h1.ParseRequest([]byte(head), nil, &x.req); err != nil {
 		return nil
 	}

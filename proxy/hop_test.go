@@ -326,9 +326,10 @@ func TestOriginErrorIsReportedOverAHop(t *testing.T) {
 
 func TestHopNeverReachesTheStatusPage(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
-		l.startHopWithSite(l.siteWithRoutes(route.Route{Path: "/app", Farm: "web", To: "/", Rules: route.Rules{
+		l.startHopWithSite(l.siteWithRoutes(route.Route{
+			Path: "/app", Farm: "web", To: "/",
 			RequestFields: []route.Field{{Name: "X-Forwarded-For"}, {Name: "Forwarded"}},
-		}}), respondWithName("origin"))
+		}), respondWithName("origin"))
 		for _, path := range []string{"/app/backhand", "/app/backhand/", "/app/%62ackhand/metrics"} {
 			if r := l.get(path); r.body != "origin" {
 				t.Errorf("%s: got %d %q, want the origin's response", path, r.StatusCode, r.body)

@@ -384,8 +384,7 @@ func TestRapidReset(t *testing.T) {
 			}
 		}
 		close(release)
-		time.Sleep(5 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(5 * time.Second)
 		if most.Load() > stream.DefaultMaxStreams || last != 0xb { // ENHANCE_YOUR_CALM
 			t.Errorf("%d handlers ran at once; closed with code %#x", most.Load(), last)
 		}
@@ -571,8 +570,7 @@ func TestIdleHTTP2HasOneGoroutineAndEndsAtOnceOnShutdown(t *testing.T) {
 		for range 10 {
 			st.do(st.h2cClient(), newRequest(t, "GET", "/", nil))
 		}
-		time.Sleep(3 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(3 * time.Second)
 		stacks, n := make([]byte, 4<<20), 0
 		for stack := range bytes.SplitSeq(stacks[:runtime.Stack(stacks, true)], []byte("\n\n")) {
 			if bytes.Contains(stack, []byte("synctest bubble")) && bytes.Contains(stack, []byte("proxy/internal/codec/h2.")) {

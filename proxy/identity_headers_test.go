@@ -21,9 +21,9 @@ func TestIdentityHeadersAreRemovedOnRelatedSites(t *testing.T) {
 			const readsHeaders = `header("X-User") != "" or header("Remote-User") != ""`
 			l.startHopWithSite(l.siteWithRoutes(
 				route.Route{Host: site, Farm: "web"},
-				route.Route{Host: site, Path: "/admin", Rules: route.Rules{ForwardAuth: l.forwardAuth(), RequestFields: []route.Field{
+				route.Route{Host: site, Path: "/admin", ForwardAuth: l.forwardAuth(), RequestFields: []route.Field{
 					{Name: "X-User", Value: value, Add: true}, {Name: "Cookie", Value: "user=" + value, Add: true},
-				}}},
+				}},
 				route.Route{Host: site, Path: "/canary", Farm: "canary"},
 				route.Route{Host: site, When: readsHeaders, Answer: 418},
 				route.Route{Host: other, Farm: "other"},

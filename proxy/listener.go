@@ -40,7 +40,7 @@ type listener struct {
 // newListeners compiles only the listeners that affect requests. Most sites have none.
 func newListeners(s *Settings) (list []listener) {
 	for _, l := range s.Listeners {
-		compiled := listener{l, router.OuterRules("listen", route.Route{Rules: route.Rules{ResponseFields: l.ResponseFields}}), nil}
+		compiled := listener{l, router.OuterRules("listen", route.Route{ResponseFields: l.ResponseFields}), nil}
 		if l.ToHTTPS {
 			compiled.httpsRules = router.OuterRules("listen", route.Route{Redirect: route.RedirectHTTPS})
 		}

@@ -23,7 +23,7 @@ func TestLogFieldsRecordNamedHeaders(t *testing.T) {
 		}))
 		edits := []route.Field{{Name: "Server"}, {Name: "X-Member", Value: "{member}"}}
 		l.serveAgent("front", frontAddr, &Settings{
-			Routes:     l.routes(route.Route{Farm: "web", Chain: l.chain(), Rules: route.Rules{ResponseFields: edits}}),
+			Routes:     l.routes(route.Route{Farm: "web", Chain: l.chain(), ResponseFields: edits}),
 			StatusPath: "/status/", Status: respondWithName("ok"),
 			Log: &LogFields{
 				RequestHeaders:  []string{"x-long", "x-exact", "cookie", "x-missing"},

@@ -136,9 +136,9 @@ func TestOutcomeNamesTheUser(t *testing.T) {
 		withToken := l.forwardAuth()
 		withToken.CopyHeaders, withToken.Login = []string{"X-User-Token"}, "/login"
 		l.startHopWithSite(l.siteWithAuth(l.forwardAuth(),
-			route.Route{Path: "/token", Rules: route.Rules{ForwardAuth: withToken}},
-			route.Route{Path: "/users", Rules: route.Rules{Users: usersFile}},
-			route.Route{Path: "/lost", Rules: route.Rules{Users: usersFile + ".lost"}},
+			route.Route{Path: "/token", ForwardAuth: withToken},
+			route.Route{Path: "/users", Users: usersFile},
+			route.Route{Path: "/lost", Users: usersFile + ".lost"},
 		), func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.RawQuery == "refuse" {
 				w.WriteHeader(http.StatusUnauthorized)

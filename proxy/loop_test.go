@@ -75,7 +75,7 @@ func TestReturningRequests(t *testing.T) {
 					{Path: "/tool", Farm: "tool"},
 					{Path: "/down", Farm: "down"},
 					{Path: "/ping", Answer: 204},
-					{Path: "/login", Farm: "tool", Rules: route.Rules{ForwardAuth: l.forwardAuth()}},
+					{Path: "/login", Farm: "tool", ForwardAuth: l.forwardAuth()},
 				}
 				farms, origins := []string{"tool", "auth"}, []*Origin{newTestOrigin("tool", "10.0.0.9:8081"), newTestOrigin("auth", "10.0.0.9:8080")}
 				for i := range headers.MaxPasses + 1 {

@@ -63,7 +63,7 @@ func (h ticketHolder) EditResponse(_ *filter.Request, res *filter.Response) {
 // another access rule, because only the router's own tests can add a kind of rule.
 func siteWithTickets(l *lab) (*Settings, ticketGuard) {
 	site := l.siteWithRoutes(
-		route.Route{Name: "tickets", Path: "/a", Rules: route.Rules{ClientCert: true}},
+		route.Route{Name: "tickets", Path: "/a", ClientCert: true},
 		route.Route{PathRegex: "^/old/(.*)", Farm: "web", To: "/a/{path.1}"},
 		route.Route{Farm: "web"},
 	)

@@ -20,13 +20,14 @@ func TestSlowAuthenticationDoesNotExceedARate(t *testing.T) {
 					checkLogin(w, r)
 				})
 				rate := route.Rate{Requests: 2, Per: time.Second}
-				routes := []route.Route{{Farm: "web", Rules: route.Rules{
+				routes := []route.Route{{
+					Farm:        "web",
 					ForwardAuth: l.forwardAuth(), Rate: rate, RateBy: "user", RateShared: kind == "cluster",
-				}}}
+				}}
 				if kind == "destination" {
 					routes = []route.Route{
-						{Farm: "web", Rules: route.Rules{ForwardAuth: l.forwardAuth()}},
-						{Path: "/api", Rules: route.Rules{Rate: rate}},
+						{Farm: "web", ForwardAuth: l.forwardAuth()},
+						{Path: "/api", Rate: rate},
 						{Path: "/en", Farm: "web", To: "/"},
 					}
 				}

@@ -70,7 +70,7 @@ func newLargeSite(l *lab) (_ *Settings, retained func() []string) {
 		allowed = append(allowed, netip.PrefixFrom(netip.AddrFrom4([4]byte{192, 0, byte(i), 0}), 25))
 	}
 	site := l.siteWithRoutes(
-		route.Route{Farm: "web", Rules: route.Rules{Deny: denied, Allow: allowed, ForwardAuth: l.forwardAuth()}},
+		route.Route{Farm: "web", Deny: denied, Allow: allowed, ForwardAuth: l.forwardAuth()},
 		route.Route{Path: "/chain", Chain: l.chain()},
 		route.Route{Path: "/prefix", Farm: "web", To: "/"},
 		route.Route{Path: "/captures", PathRegex: "^/captures/(.*)", Farm: "web", To: "/{path.1}"},

@@ -57,7 +57,7 @@ func TestRequestIDIsSharedByRetriesAndSubrequests(t *testing.T) {
 			id := []route.Field{{Name: "X-Id", Value: "{id}"}}
 			l.serveAgent("front", frontAddr, &Settings{Routes: l.routes(route.Route{
 				Farm: "web", Chain: l.chain("order a b"),
-				Rules: route.Rules{ForwardAuth: l.forwardAuth(), RequestFields: id, ResponseFields: id},
+				ForwardAuth: l.forwardAuth(), RequestFields: id, ResponseFields: id,
 			})})
 			tr := l.h2cClient()
 			if proto == "HTTP/1.1" {
@@ -185,7 +185,7 @@ func TestErrorResponsesShowRequestID(t *testing.T) {
 			route.Route{Path: "/empty", Farm: "none", Chain: l.chain()},
 			route.Route{Path: "/answer", Answer: 404},
 			route.Route{Path: "/redirect", Redirect: "/"},
-			route.Route{Path: "/page", Rules: route.Rules{Responses: pages}},
+			route.Route{Path: "/page", Responses: pages},
 			route.Route{Path: "/set", Rules: header(route.Field{Name: "x-request-id", Value: "{id}"})},
 			route.Route{Path: "/add", Rules: header(route.Field{Name: "X-Request-Id", Value: "{id}", Add: true})},
 			route.Route{Path: "/remove", Rules: header(route.Field{Name: "X-Request-Id"})},

@@ -38,10 +38,11 @@ func TestResponseHeadersOfEachSource(t *testing.T) {
 		return &Settings{
 			Responses: pages, Listeners: []Listener{{ResponseFields: []route.Field{{Name: "X-Listener", Value: "1"}}}},
 			Routes: l.routes(
-				route.Route{Path: "/public", Farm: "web", To: "/app", Chain: l.chain("addSession"), Rules: route.Rules{
+				route.Route{
+					Path: "/public", Farm: "web", To: "/app", Chain: l.chain("addSession"),
 					ResponseFields: []route.Field{{Name: "X-Route", Value: "{method}"}},
-				}},
-				route.Route{Path: "/public/closed", Rules: route.Rules{Allow: []netip.Prefix{}}},
+				},
+				route.Route{Path: "/public/closed", Allow: []netip.Prefix{}},
 			),
 		}
 	}
@@ -83,14 +84,14 @@ func TestResponseHeadersOfEachSource(t *testing.T) {
 
 func TestHeaderRulesApplyToEarlyHints(t *testing.T) {
 	site := func(l *lab) *Settings {
-		return l.siteWithRoutes(route.Route{Path: "/", Farm: "web", Rules: route.Rules{ResponseFields: []route.Field{
+		return l.siteWithRoutes(route.Route{Path: "/", Farm: "web", ResponseFields: []route.Field{
 			{Name: "Link", Regex: "http://localhost"},
 			{Name: "X-Removed"},
 			{Name: "X-Debug-*"},
 			{Name: "X-Set", Value: "new"},
 			{Name: "X-Extended", Value: "{value}; b"},
 			{Name: "X-Extended", Value: "added", Add: true},
-		}}})
+		}})
 	}
 	origin := func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Link", "<http://localhost/a.css>")

@@ -61,9 +61,11 @@ func newVersionFarm(l *lab, kind, spec string) *versionFarm {
 			l.serveAgent(fmt.Sprint("m", i), fmt.Sprintf("10.0.0.%d:80", 100+i), &Settings{Origins: []*Origin{o}})
 		}
 	}
-	r := route.Route{Farm: "web", Chain: l.chain(order)}
-	r.Retry404 = new(true)
-	withPage := route.Route{Path: "/page", Rules: route.Rules{Responses: errorPageRules(l.t, "page", "404")}}
+	r := route.Route{
+		Farm: "web", Chain: l.chain(order),
+		Retry404: new(true),
+	}
+	withPage := route.Route{Path: "/page", Responses: errorPageRules(l.t, "page", "404")}
 	withPage.Responses.InterceptErrors, withPage.Responses.InterceptStatuses = new(true), []string{"404"}
 	l.serveAgent("front", frontAddr, &Settings{Routes: l.routes(r, withPage)})
 	return f
@@ -194,7 +196,7 @@ func TestRetry404KeepsStickySession(t *testing.T) {
 			l.handler["front"].SetSite(&Settings{Routes: l.routes(route.Route{Farm: "web", Chain: chain})})
 			cookies := l.get("/").Cookies()
 			session := cookies[len(cookies)-1]
-			l.handler["front"].SetSite(&Settings{Routes: l.routes(route.Route{Farm: "web", Chain: sticky, Rules: route.Rules{Retry404: new(true)}})})
+			l.handler["front"].SetSite(&Settings{Routes: l.routes(route.Route{Farm: "web", Chain: sticky, Retry404: new(true)})})
 			res := l.get("/app.js", "Cookie: "+session.Name+"="+session.Value)
 			if got := fmt.Sprint(res.StatusCode, " ", res.body, " ", res.Header["Set-Cookie"]); got != want {
 				t.Errorf("repeat with status %s: got %q, want %q", spec, got, want)
@@ -260,7 +262,7 @@ func TestAssetsAreRetriedByDefault(t *testing.T) {
 				chain := l.chain("order m0 m1 m2")
 				l.handler["front"].SetSite(&Settings{Routes: l.routes(route.Route{Farm: "web", Chain: chain},
 					route.Route{Path: "/rewritten/", To: "/", Farm: "web", Chain: chain},
-					route.Route{Path: "/off/", Rules: route.Rules{Retry404: new(false)}})})
+					route.Route{Path: "/off/", Retry404: new(false)})})
 				if res := l.send(tc.request); fmt.Sprint(res.StatusCode, " ", res.body) != tc.want {
 					t.Errorf("%s, %s, %.24q: got %d %q, want %s", tc.spec, kind, tc.request, res.StatusCode, res.body, tc.want)
 				}

@@ -50,7 +50,7 @@ func TestRewriteLocationModes(t *testing.T) {
 				if mode != "" {
 					overridden.RewriteLocation = "false"
 				}
-				narrower := route.Route{Name: "narrower", Path: "/git", When: `method == "GET"`, Rules: route.Rules{RewriteLocation: mode}}
+				narrower := route.Route{Name: "narrower", Path: "/git", When: `method == "GET"`, RewriteLocation: mode}
 				for _, routes := range [][]route.Route{{own}, {overridden, narrower}} {
 					h.SetSite(&Settings{Routes: l.routes(routes...)})
 					for path, want := range byPath {

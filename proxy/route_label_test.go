@@ -16,15 +16,15 @@ func TestRequestsAreReportedUnderServingRoute(t *testing.T) {
 		want   string
 		status int
 	}{
-		{"host rule", []route.Route{{Host: []string{"example.com"}, Rules: route.Rules{Deny: others}}}, "shop", 200},
-		{"path rule", []route.Route{{Name: "rule", Path: "/a", Rules: route.Rules{MaxBody: 9}}}, "shop", 200},
-		{"condition", []route.Route{{When: `method == "GET"`, Rules: route.Rules{Deny: others}}}, "shop", 200},
+		{"host rule", []route.Route{{Host: []string{"example.com"}, Deny: others}}, "shop", 200},
+		{"path rule", []route.Route{{Name: "rule", Path: "/a", MaxBody: 9}}, "shop", 200},
+		{"condition", []route.Route{{When: `method == "GET"`, Deny: others}}, "shop", 200},
 		{"only a name", []route.Route{{Name: "area", Path: "/a"}}, "area", 200},
 		{"own chain", []route.Route{{Name: "own", Path: "/a"}}, "own", 200},
 		{"HTTPS", []route.Route{{Name: "secure", Path: "/a", Redirect: route.RedirectHTTPS}}, "secure", 308},
 		{"rejection", []route.Route{
-			{Name: "passes", Path: "/a/b", Rules: route.Rules{Deny: others}},
-			{Name: "rejects", Path: "/a", Rules: route.Rules{Deny: client}},
+			{Name: "passes", Path: "/a/b", Deny: others},
+			{Name: "rejects", Path: "/a", Deny: client},
 		}, "rejects", 403},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {

@@ -48,7 +48,7 @@ func TestRegexRewriteKeepsAccessRulesOfItsTarget(t *testing.T) {
 			route.Route{Farm: "web"},
 			route.Route{PathRegex: `^/x/(.*)`, Farm: "web", To: "/{path.1}"},
 			route.Route{PathRegex: `^/do/(.*)`, Farm: "web", To: "/?do={path.1}"},
-			route.Route{PathRegex: `^/open/(.*)`, Farm: "web", To: "/{path.1}", Rules: route.Rules{NoInherit: true}},
+			route.Route{PathRegex: `^/open/(.*)`, Farm: "web", To: "/{path.1}", NoInherit: true},
 			route.Route{Path: "/admin", Rules: office},
 			route.Route{Path: "/admin/old", Redirect: "/"},
 			route.Route{Path: "/admin/logo", Farm: "web", To: "/logo"},
@@ -57,8 +57,8 @@ func TestRegexRewriteKeepsAccessRulesOfItsTarget(t *testing.T) {
 			route.Route{PathRegex: `^/r/(.*)`, Farm: "web", To: "/reports/{path.1}", Rules: office},
 			route.Route{Files: []string{"*.sql"}, Answer: 403},
 			route.Route{When: `query("do") == "delete"`, Answer: 403},
-			route.Route{Path: "/once", Rules: route.Rules{Rate: route.Rate{Requests: 1, Per: time.Hour}}},
-			route.Route{Path: "/once", PathRegex: `^/once/(.*)`, Farm: "web", To: "/once/x/{path.1}", Rules: route.Rules{Rate: route.Rate{Requests: 1, Per: time.Hour}}},
+			route.Route{Path: "/once", Rate: route.Rate{Requests: 1, Per: time.Hour}},
+			route.Route{Path: "/once", PathRegex: `^/once/(.*)`, Farm: "web", To: "/once/x/{path.1}", Rate: route.Rate{Requests: 1, Per: time.Hour}},
 		), respondWithName("web"))
 		for target, want := range map[string]int{
 			"/x/a": 200, "/x/other": 200, "/open/admin": 200, "/do/view": 200, "/once/a": 200,
@@ -89,9 +89,9 @@ func TestRegexRewriteKeepsDenyRuleDespiteException(t *testing.T) {
 		l.startHopWithSite(l.siteWithRoutes(
 			route.Route{Farm: "web"},
 			route.Route{PathRegex: `^/x/(.*)`, Farm: "web", To: "/{path.1}"},
-			route.Route{PathRegex: `^/secret/old`, Redirect: "/", Rules: route.Rules{NoInherit: true}},
-			route.Route{PathRegex: `^/secret/logo`, Farm: "web", To: "/logo", Rules: route.Rules{NoInherit: true}},
-			route.Route{PathRegex: `^/secret/public`, Farm: "web", Rules: route.Rules{NoInherit: true}},
+			route.Route{PathRegex: `^/secret/old`, Redirect: "/", NoInherit: true},
+			route.Route{PathRegex: `^/secret/logo`, Farm: "web", To: "/logo", NoInherit: true},
+			route.Route{PathRegex: `^/secret/public`, Farm: "web", NoInherit: true},
 			route.Route{PathRegex: `^/secret/a`, Farm: "web"},
 			route.Route{PathRegex: `^/secret/`, Answer: 403},
 		), respondWithName("web"))
@@ -113,7 +113,7 @@ func TestRegexRewriteKeepsRulesAroundAnotherRewrite(t *testing.T) {
 		l.startHopWithSite(l.siteWithRoutes(
 			route.Route{Farm: "web"},
 			route.Route{PathRegex: `^/x/(.*)`, Farm: "web", To: "/{path.1}"},
-			route.Route{Path: "/staff", Rules: route.Rules{Allow: networks("203.0.113.0/28")}},
+			route.Route{Path: "/staff", Allow: networks("203.0.113.0/28")},
 			route.Route{Path: "/staff/r", PathRegex: `^/staff/r/(.*)`, Farm: "web", To: "/reports/{path.1}"},
 		), respondWithName("web"))
 		for target, want := range map[string]int{"/staff/r/a": 403, "/x/reports/a": 403, "/x/a": 200} {

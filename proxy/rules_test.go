@@ -70,7 +70,7 @@ func TestOrderOfRoutes(t *testing.T) {
 	list := []route.Route{
 		{Name: "root"},
 		{Name: "first", When: `query("a") != ""`},
-		{Name: "second", When: `query("b") != ""`, Rules: route.Rules{NoInherit: true}},
+		{Name: "second", When: `query("b") != ""`, NoInherit: true},
 		{Name: "php", Files: []string{"*.php"}},
 		{Name: "deep", Path: "/deep"},
 		{Name: "robots", When: `query("bot") != "" || query("q") contains "a b" || path endsWith "/secret"`, Answer: 403},
@@ -184,7 +184,8 @@ func TestListenerSendsToHTTPS(t *testing.T) {
 func TestHeaderRulesApplyOnce(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.streams = true
-		s := l.siteWithRoutes(route.Route{Farm: "web", Rules: route.Rules{
+		s := l.siteWithRoutes(route.Route{
+			Farm: "web",
 			RequestFields: []route.Field{
 				{Name: "Host", Value: "inner.example"},
 				{Name: "X-User", Value: "{user}"},
@@ -201,7 +202,7 @@ func TestHeaderRulesApplyOnce(t *testing.T) {
 				{Name: "X-By", Value: "{member}"},
 				{Name: "Set-Cookie", Value: "{value}; Secure"},
 			},
-		}}, route.Route{Path: "/no", Answer: 403}, route.Route{Path: "/moved", Redirect: "/"}, route.Route{Path: "/idle", Farm: "idle"})
+		}, route.Route{Path: "/no", Answer: 403}, route.Route{Path: "/moved", Redirect: "/"}, route.Route{Path: "/idle", Farm: "idle"})
 		s.Listeners[0].ResponseFields = []route.Field{{Name: "Vary", Value: "B", Add: true}, {Name: "X-By", Value: "listener"}}
 		l.startHopWithSite(s, func(w http.ResponseWriter, r *http.Request) {
 			h := w.Header()
@@ -241,10 +242,10 @@ func TestHeaderRulesApplyOnce(t *testing.T) {
 func TestRouteWithoutFarmAddsItsRules(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.startHopWithSite(l.siteWithRoutes(
-			route.Route{Listen: []uint16{80}, Rules: route.Rules{Allow: networks("192.0.0.0/8")}},
-			route.Route{Path: "/admin", Farm: "web", To: "/app", Rules: route.Rules{Allow: networks("192.0.2.0/24")}},
-			route.Route{Path: "/admin/upload", Rules: route.Rules{MaxBody: 1}},
-			route.Route{Path: "/admin/open", Rules: route.Rules{Allow: networks("0.0.0.0/0")}},
+			route.Route{Listen: []uint16{80}, Allow: networks("192.0.0.0/8")},
+			route.Route{Path: "/admin", Farm: "web", To: "/app", Allow: networks("192.0.2.0/24")},
+			route.Route{Path: "/admin/upload", MaxBody: 1},
+			route.Route{Path: "/admin/open", Allow: networks("0.0.0.0/0")},
 		), echo)
 		for _, tc := range []struct{ what, from, target, want string }{
 			{"inherits the farm and the path", clientAddr, "/admin/upload", "200 GET /app/upload"},
@@ -283,8 +284,8 @@ func TestRouteLimitsApplyBehindAHop(t *testing.T) {
 		{"the node ignores unsigned limits", map[string]Proof{"front": noTermsProof{keyed}, "a": keyed}, []int{413, 504, 413, 504, 413, 413}},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
-			s := l.siteWithRoutes(route.Route{Farm: "web"}, route.Route{Path: "/more", Rules: route.Rules{MaxBody: -1, ResponseHead: 3 * time.Second}},
-				route.Route{Path: "/less", Rules: route.Rules{MaxBody: 2}})
+			s := l.siteWithRoutes(route.Route{Farm: "web"}, route.Route{Path: "/more", MaxBody: -1, ResponseHead: 3 * time.Second},
+				route.Route{Path: "/less", MaxBody: 2})
 			s.MaxBody, s.ResponseHead, l.proofs = 4, time.Second, tc.proofs
 			l.startHopWithSite(s, func(_ http.ResponseWriter, r *http.Request) {
 				if r.Header.Get(hop.HeaderTerms) != "" {
@@ -321,7 +322,7 @@ func FuzzRouteLimits(f *testing.F) {
 func TestRouteRateLimit(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		site := func() *Settings {
-			return l.siteWithRoutes(route.Route{Farm: "web"}, route.Route{Path: "/login", Rules: route.Rules{Rate: route.Rate{Requests: 6, Per: time.Minute, Burst: 2}}})
+			return l.siteWithRoutes(route.Route{Farm: "web"}, route.Route{Path: "/login", Rate: route.Rate{Requests: 6, Per: time.Minute, Burst: 2}})
 		}
 		h := l.startHopWithSite(site(), echo)
 		want := func(what string, r reply, status int, retry string) {
@@ -351,8 +352,8 @@ func TestRouteRateLimit(t *testing.T) {
 func TestBasicAuthForRoutesAndStatusPage(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		inside := networks("10.0.0.0/8")
-		s := l.siteWithRoutes(route.Route{Farm: "web", Rules: route.Rules{Users: usersFile, Allow: inside, RequestFields: []route.Field{{Name: "X-User", Value: "{user}"}}}},
-			route.Route{Path: "/lost", Rules: route.Rules{Users: usersFile + ".lost"}})
+		s := l.siteWithRoutes(route.Route{Farm: "web", Users: usersFile, Allow: inside, RequestFields: []route.Field{{Name: "X-User", Value: "{user}"}}},
+			route.Route{Path: "/lost", Users: usersFile + ".lost"})
 		s.StatusUsers, s.StatusAllow = usersFile, inside
 		h, right := l.startHopWithSite(s, echo), basicAuthHeader("sha1", "sésame: 1")
 		for _, path := range []string{"/", "/backhand/metrics"} {

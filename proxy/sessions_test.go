@@ -141,8 +141,8 @@ func TestEveryChainOfAFarmFollowsItsSessions(t *testing.T) {
 			route.Route{Path: "/thumbnails", Chain: s.chain("byAge", "byRandom", "byLogWindow", "byLoad")},
 			route.Route{Path: "/own", Farm: "web", Chain: s.chain("auto")},
 			route.Route{Path: "/named", Chain: s.chain("byHostname ^" + other + "$")},
-			route.Route{Path: "/free", Rules: route.Rules{Sticky: new(false)}},
-			route.Route{Path: "/free/pinned", Rules: route.Rules{Sticky: new(true)}},
+			route.Route{Path: "/free", Sticky: new(false)},
+			route.Route{Path: "/free/pinned", Sticky: new(true)},
 			route.Route{Path: "/api", Farm: "api", Chain: s.chain("byRandom")},
 		)})
 		apiOwner := b.visit("/api", "JSESSIONID=0A1B2C3D4E5F6A7B")

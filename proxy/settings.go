@@ -181,8 +181,8 @@ func DefaultProtocols() []string { return []string{"websocket"} }
 
 func newSite(s *Settings) *site {
 	st := &site{Settings: *s, listeners: newListeners(s), retainedFarms: new(atomic.Pointer[map[string]*node.Farm])}
-	st.rules = router.OuterRules("proxy", route.Route{Rules: route.Rules{Responses: s.Responses}})
-	st.statusRules = router.OuterRules("status", route.Route{Rules: route.Rules{Users: s.StatusUsers}})
+	st.rules = router.OuterRules("proxy", route.Route{Responses: s.Responses})
+	st.statusRules = router.OuterRules("status", route.Route{Users: s.StatusUsers})
 	st.ClientHeader = strings.ToLower(s.ClientHeader)
 	st.BufferMax = cmp.Or(s.BufferMax, DefaultBufferMax)
 	st.BufferTotal = cmp.Or(s.BufferTotal, DefaultBufferTotal)

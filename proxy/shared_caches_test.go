@@ -33,11 +33,11 @@ func TestGuardedResponseIsPrivateBehindAProxy(t *testing.T) {
 		chain := l.chain()
 		return &Settings{Trusted: everybody, Routes: l.routes(
 			route.Route{Path: "/", Farm: "web", Chain: chain},
-			route.Route{Path: "/office", Rules: route.Rules{Allow: office}},
-			route.Route{Path: "/office/open", Rules: route.Rules{Allow: everybody}},
-			route.Route{Path: "/office/rule", Rules: route.Rules{ResponseFields: []route.Field{{Name: "Cache-Control", Value: "public"}}}},
-			route.Route{Path: "/office/gzip", Rules: route.Rules{Responses: &route.ResponseRules{Compress: []string{"gzip"}}}},
-			route.Route{Path: "/denied", Rules: route.Rules{Deny: []netip.Prefix{netip.MustParsePrefix("198.51.100.0/24")}}},
+			route.Route{Path: "/office", Allow: office},
+			route.Route{Path: "/office/open", Allow: everybody},
+			route.Route{Path: "/office/rule", ResponseFields: []route.Field{{Name: "Cache-Control", Value: "public"}}},
+			route.Route{Path: "/office/gzip", Responses: &route.ResponseRules{Compress: []string{"gzip"}}},
+			route.Route{Path: "/denied", Deny: []netip.Prefix{netip.MustParsePrefix("198.51.100.0/24")}},
 			route.Route{Path: "/en", Farm: "web", Chain: chain, To: "/"},
 		)}
 	}
@@ -61,7 +61,7 @@ func TestGuardedResponseIsPrivateBehindAProxy(t *testing.T) {
 func TestGuardedResponseIsUnchangedWithoutAProxy(t *testing.T) {
 	site := func(l *lab) *Settings {
 		halves := []netip.Prefix{netip.MustParsePrefix("0.0.0.0/1"), netip.MustParsePrefix("128.0.0.0/1")}
-		return &Settings{Routes: l.routes(route.Route{Path: "/", Farm: "web", Chain: l.chain(), Rules: route.Rules{Allow: halves}})}
+		return &Settings{Routes: l.routes(route.Route{Path: "/", Farm: "web", Chain: l.chain(), Allow: halves})}
 	}
 	forEachTopology(t, site, respondWithCaching, func(t *testing.T, l *lab) {
 		if got := describeCaching(l.send(rawRequest("GET", "/", "Want: public")).Header); got != "public and CDN" {
@@ -83,8 +83,8 @@ func TestVersionedURLIsNotCachedWhileVersionsDiffer(t *testing.T) {
 			lifetime := []route.Field{{Name: "Cache-Control", Value: "public, max-age=600, immutable"}}
 			l.serveAgent("front", frontAddr, &Settings{Routes: l.routes(
 				route.Route{Farm: "web", Chain: l.chain()},
-				route.Route{Path: "/rule", Rules: route.Rules{ResponseFields: lifetime, Retry404: new(true)}},
-				route.Route{Path: "/off", Rules: route.Rules{Retry404: new(false)}},
+				route.Route{Path: "/rule", ResponseFields: lifetime, Retry404: new(true)},
+				route.Route{Path: "/off", Retry404: new(false)},
 			)})
 			for target, want := range map[string]string{
 				"/app.js?ver=2": revalidated, "/a.css?1a2b": revalidated, "/logo.png?v=2": revalidated,

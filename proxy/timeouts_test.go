@@ -100,7 +100,7 @@ func TestNoMemberIsBlamedAfterLocalStall(t *testing.T) {
 	x := &exchange{}
 	x.h = &Proxy{cfg: Config{Now: time.Now, Node: func(node.ID) *node.Node { return n }}}
 	x.timeouts.unwatch = func() {}
-	x.at = attempt{attemptState: attemptState{x: x, conn: c, member: &node.Member{Node: n}, toAgent: true, awaitingHeaders: true}}
+	x.at = attempt{x: x, conn: c, member: &node.Member{Node: n}, toAgent: true, awaitingHeaders: true}
 	x.timeouts.nextCheck = now.Add(-5 * time.Second)
 	if err := x.checkPeersAlive(now); err != nil || !x.timeouts.nextCheck.After(now) {
 		t.Fatalf("right after the stall: got %v, next check at %v", err, x.timeouts.nextCheck)

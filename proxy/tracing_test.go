@@ -269,7 +269,7 @@ func TestTracingForwardAuth(t *testing.T) {
 		l.addEchoMember()
 		auth := l.addAuthService()
 		log := l.tracedFront(&Settings{Routes: l.routes(route.Route{
-			Farm: "web", Chain: l.chain(), Rules: route.Rules{ForwardAuth: l.forwardAuth()},
+			Farm: "web", Chain: l.chain(), ForwardAuth: l.forwardAuth(),
 		})})
 		l.get("/", "Cookie: session=ann", "Traceparent: "+callerPrefix+"01")
 		spans := log.takeExactly(t, 3)
@@ -369,7 +369,7 @@ func TestTracingOverloadQueue(t *testing.T) {
 func TestTracingHold(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		l.addPhysical("web", "ok", "http://"+tracedOrigin)
-		log := l.tracedFront(&Settings{Routes: l.routes(route.Route{Farm: "web", Chain: l.chain(), Rules: route.Rules{Hold: 5 * time.Minute}})})
+		log := l.tracedFront(&Settings{Routes: l.routes(route.Route{Farm: "web", Chain: l.chain(), Hold: 5 * time.Minute})})
 		time.AfterFunc(4*time.Minute, func() { l.serve(tracedOrigin, http.HandlerFunc(echo)) })
 		res := l.get("/")
 		spans := log.takeExactly(t, 1+maxAttemptSpans)
@@ -404,7 +404,7 @@ func TestRouteRemovesTraceparentBehindHop(t *testing.T) {
 		l.addNode("www1", "10.0.0.2:80", "web")
 		l.serve(tracedOrigin, http.HandlerFunc(echo))
 		l.tracedFront(&Settings{Routes: l.routes(route.Route{
-			Farm: "web", Chain: l.chain(), Rules: route.Rules{RequestFields: []route.Field{{Name: "traceparent"}}},
+			Farm: "web", Chain: l.chain(), RequestFields: []route.Field{{Name: "traceparent"}},
 		})})
 		l.serveAgent("www1", "10.0.0.2:80", new(spanLog).enable(&Settings{Origins: []*Origin{newTestOrigin("web", tracedOrigin)}}, 1))
 		if res := l.get("/"); res.StatusCode != 200 || receivedHeader(res, "Traceparent") != "" {

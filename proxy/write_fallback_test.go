@@ -80,7 +80,7 @@ func TestWritesReachNoExcludedLastResortOrSession(t *testing.T) {
 func TestHoldWaitsForAMemberThatTheChainAccepts(t *testing.T) {
 	for step, want := range map[string]string{"byLabel primary": "primary", "byLabel unused": "replica"} {
 		inLab(t, func(t *testing.T, l *lab) {
-			startReplica(l, route.Route{Chain: builtinChain(t, step), WhenEmpty: "self", Rules: route.Rules{Hold: holdTime}})
+			startReplica(l, route.Route{Chain: builtinChain(t, step), WhenEmpty: "self", Hold: holdTime})
 			done, began := make(chan reply, 1), time.Now()
 			go func() { done <- l.send(postOf(10)) }()
 			synctest.Wait()

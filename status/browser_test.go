@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chromedp/cdproto/cdp"
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
@@ -36,9 +37,25 @@ type tab struct {
 	ctx context.Context
 }
 
-func (b tab) run(actions ...chromedp.Action) {
+func (b tab) run(steps ...chromedp.Action[chromedp.Void]) {
 	b.t.Helper()
-	if err := chromedp.Run(b.ctx, actions...); err != nil {
+	b.get(chromedp.Steps(steps...))
+}
+
+// get runs an action and returns its result.
+func (b tab) get[T any](action chromedp.Action[T]) T {
+	b.t.Helper()
+	result, err := chromedp.Run(b.ctx, action)
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	return result
+}
+
+// call sends a command of the DevTools protocol.
+func (b tab) call[P, R any](command cdp.Command[P, R], params P) {
+	b.t.Helper()
+	if _, err := chromedp.Call(b.ctx, command, params); err != nil {
 		b.t.Fatal(err)
 	}
 }
@@ -47,8 +64,7 @@ func (b tab) run(actions ...chromedp.Action) {
 func (b tab) waitUntil(expression string) {
 	b.t.Helper()
 	lab.Eventually(b.t, 30*time.Second, func() error {
-		var is bool
-		if err := chromedp.Run(b.ctx, chromedp.Evaluate("{ const $ = (s) => document.querySelector(s); !!("+expression+") }", &is)); err != nil || !is {
+		if is, err := chromedp.Run(b.ctx, chromedp.Evaluate[bool]("{ const $ = (s) => document.querySelector(s); !!("+expression+") }")); err != nil || !is {
 			return fmt.Errorf("still false: %s (%v)", expression, err)
 		}
 		return nil
@@ -67,8 +83,7 @@ func (b tab) screenshot(name string) {
 	if *screenshotDir == "" {
 		return
 	}
-	var png []byte
-	b.run(chromedp.FullScreenshot(&png, 100))
+	png := b.get(chromedp.FullScreenshot(100))
 	if err := os.WriteFile(filepath.Join(*screenshotDir, name+".png"), png, 0o644); err != nil {
 		b.t.Fatal(err)
 	}
@@ -105,7 +120,7 @@ func TestInABrowser(t *testing.T) {
 	runtime.LockOSThread() // Chromium dies with the thread that started it, and other goroutines may terminate their threads
 	defer runtime.UnlockOSThread()
 	ctx, stop := chromedp.NewExecAllocator(t.Context(), append(slices.Clone(chromedp.DefaultExecAllocatorOptions[:]),
-		chromedp.WSURLReadTimeout(time.Minute), chromedp.Flag("disable-component-update", true), chromedp.Flag("disable-quic", true),
+		chromedp.Flag("disable-component-update", true), chromedp.Flag("disable-quic", true),
 		chromedp.Flag("no-proxy-server", true), chromedp.IgnoreCertErrors,
 		chromedp.Flag("host-resolver-rules", "MAP *.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"))...)
 	defer stop()
@@ -122,7 +137,7 @@ func TestInABrowser(t *testing.T) {
 			defer end()
 			ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
 			defer cancel()
-			tab{t, ctx}.run(emulation.SetFocusEmulationEnabled(true)) // a hidden tab is not rendered
+			tab{t, ctx}.call(emulation.SetFocusEmulationEnabled, emulation.SetFocusEmulationEnabledParams{Enabled: true}) // a hidden tab is not rendered
 			test(tab{t, ctx})
 		})
 	}
@@ -154,7 +169,7 @@ func checkLegibility(b tab) {
 			if scheme == "forced" {
 				feature = &emulation.MediaFeature{Name: "forced-colors", Value: "active"}
 			}
-			b.run(emulation.SetEmulatedMedia().WithFeatures([]*emulation.MediaFeature{feature}))
+			b.call(emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{feature}})
 			if *screenshotDir != "" || scheme == schemes[0] {
 				b.run(chromedp.Navigate(url)) // otherwise the screenshot keeps some colours of the previous scheme
 			}
@@ -165,8 +180,8 @@ func checkLegibility(b tab) {
 				if scheme == "forced" && size[0] != 1280 {
 					continue
 				}
-				var wrong []string
-				b.run(chromedp.EmulateViewport(size[0], size[1]), chromedp.Evaluate(string(script), &wrong))
+				b.run(chromedp.EmulateViewport(size[0], size[1]))
+				wrong := b.get(chromedp.Evaluate[[]string](string(script)))
 				shot := fmt.Sprintf("%s-%s-%d", name, scheme, size[0])
 				b.screenshot(shot)
 				if len(wrong) > 0 {
@@ -195,7 +210,8 @@ func checkKeyboard(b tab) {
 }
 
 func checkWithoutScript(b tab) {
-	b.run(emulation.SetScriptExecutionDisabled(true), chromedp.Navigate(servePage(status.NewEventfulCluster(14, 30), b.t, nil)+"?refresh=0"))
+	b.call(emulation.SetScriptExecutionDisabled, emulation.SetScriptExecutionDisabledParams{Value: true})
+	b.run(chromedp.Navigate(servePage(status.NewEventfulCluster(14, 30), b.t, nil) + "?refresh=0"))
 	b.press(`[type=search]`, "api"+kb.Enter)
 	b.waitUntil(`$("#found").textContent === "4 found" && !$(".js")`)
 	b.press(`a.host.failing`, kb.Enter)

@@ -22,8 +22,7 @@ import (
 // want requires the JavaScript expression to be true now.
 func (b tab) want(expression string) {
 	b.t.Helper()
-	var is bool
-	b.run(chromedp.Evaluate("{ const $ = (s) => document.querySelector(s), $$ = (s) => [...document.querySelectorAll(s)]; !!("+expression+") }", &is))
+	is := b.get(chromedp.Evaluate[bool]("{ const $ = (s) => document.querySelector(s), $$ = (s) => [...document.querySelectorAll(s)]; !!(" + expression + ") }"))
 	if !is {
 		b.t.Errorf("false: %s", expression)
 	}
@@ -54,7 +53,7 @@ func checkHistory(b tab) {
 	b.run(chromedp.Reload())
 	b.waitUntil(isExplained + ` && $("#explain [name=url]").placeholder === "www.example.com/cart"`)
 	for i := range views {
-		b.run(chromedp.Evaluate("history.back()", nil))
+		b.run(chromedp.Evaluate[chromedp.Void]("history.back()"))
 		b.waitUntil(views[len(views)-1-i].shows + ` && !$("#because").textContent`)
 	}
 }
@@ -62,13 +61,12 @@ func checkHistory(b tab) {
 func checkTimeline(b tab) {
 	b.open(390, servePage(newSlowNight(), b.t, nil))
 	b.want(`document.documentElement.scrollWidth <= 390`)
-	var middle [2]float64 // of the spell
-	b.run(chromedp.Evaluate(`{
+	middle := b.get(chromedp.Evaluate[[2]float64](`{
 		const frame = document.querySelector(".marks .slow");
 		frame.scrollIntoView({ block: "center" });
 		const box = frame.getBoundingClientRect();
 		[box.x + box.width / 2, box.y + box.height / 2];
-	}`, &middle))
+	}`))
 	b.run(chromedp.MouseClickXY(middle[0], middle[1]))
 	b.waitUntil(`$("#past")?.textContent.includes("A page took 5.0 s") && $(".watched .why") && location.search.includes("when=")`)
 	b.press(`#past a:last-child`, kb.Enter)
@@ -112,12 +110,11 @@ func checkPause(b tab) {
 }
 
 func checkReloadsWithoutScript(b tab) {
-	b.run(emulation.SetScriptExecutionDisabled(true))
+	b.call(emulation.SetScriptExecutionDisabled, emulation.SetScriptExecutionDisabledParams{Value: true})
 	url := servePage(status.NewTwoSiteCluster(), b.t, nil)
 	for _, view := range []string{"?route=/", "?farm=web#findings"} {
 		b.open(1280, url+view)
-		var first string
-		b.run(chromedp.Evaluate(`document.querySelector("#map").dataset.now`, &first))
+		first := b.get(chromedp.Evaluate[string](`document.querySelector("#map").dataset.now`))
 		b.waitUntil(`$("#map").dataset.now > ` + first + ` && location.search && !$('a[href*="#flow"]')`)
 	}
 }

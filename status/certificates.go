@@ -48,8 +48,9 @@ func (cs *clusterStatus) missingCertificateCause() []trackedCause {
 	if len(names) > 1 {
 		text = fmt.Sprintf("%s and %d more have no certificate", ShortenName(human.Printable(names[0])), len(names)-1)
 	}
-	return []trackedCause{{causeKey: causeKey{kind: causeMissingCertificate}, Cause: Cause{
+	return []trackedCause{{
+		kind:  causeMissingCertificate,
 		Level: finding.LevelErrors, Text: text, Finding: finding.Certificate.Name, What: "clients fail the TLS handshake",
 		Subject: human.Printable(slices.Min(names)),
-	}}}
+	}}
 }

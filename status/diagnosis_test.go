@@ -9,7 +9,7 @@ import (
 )
 
 func memberIn(name string, faults memberFaults, n *node.Node) *memberStatus {
-	return &memberStatus{memberEntry: memberEntry{farm: new(farmTotals), member: &node.Member{Name: name, Node: n, Service: new(node.Service)}, faults: faults}}
+	return &memberStatus{farm: new(farmTotals), member: &node.Member{Name: name, Node: n, Service: new(node.Service)}, faults: faults}
 }
 
 func TestAdviceForOneHost(t *testing.T) {

@@ -52,10 +52,11 @@ func (cs *clusterStatus) failingAddressCause() (all []trackedCause) {
 		if !a.Failing {
 			continue
 		}
-		c := trackedCause{causeKey: causeKey{kind: causeFailingAddress}, Cause: Cause{
+		c := trackedCause{
+			kind:  causeFailingAddress,
 			Level: finding.LevelErrors, Text: "Clients cannot reach " + ShortenName(a.Name), Finding: finding.DNSFailover.Name, Subject: a.Name,
 			What: a.Name + " points at " + a.Address + " (" + a.Label() + "), where requests fail without reaching the site",
-		}}
+		}
 		if !slices.ContainsFunc(addrs, func(o DNSAddress) bool { return o.Name == a.Name && o.Published && !o.Failing }) {
 			return []trackedCause{c}
 		}

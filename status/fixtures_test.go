@@ -251,7 +251,7 @@ func (s *SimCluster) announcePages() {
 	for name, t := range s.pages {
 		n := s.Node(name)
 		if n.Pages == nil {
-			n.Pages = []node.PageCount{{PageSource: node.PageSource{Farm: "web", IsMember: len(n.Services) > 0}, Series: 1, IsNew: true}}
+			n.Pages = []node.PageCount{{Farm: "web", IsMember: len(n.Services) > 0, Series: 1, IsNew: true}}
 		}
 		n.Pages[0].Add(t)
 	}

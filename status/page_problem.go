@@ -74,10 +74,8 @@ func (f *farmStatus) addPageProblem(causes []trackedCause) []trackedCause {
 		return causes
 	}
 	return append(causes, trackedCause{
-		Cause: Cause{
-			Level: finding.LevelErrors, Text: "Pages of " + name + " are failing", Farm: human.Printable(f.name),
-			What: p.describeExample(),
-		},
+		Level: finding.LevelErrors, Text: "Pages of " + name + " are failing", Farm: human.Printable(f.name),
+		What:     p.describeExample(),
 		causeKey: causeKey{causeFailedRequests, f.name}, resolvedText: "Requests to " + name + " failed recently",
 	})
 }

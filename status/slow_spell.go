@@ -243,10 +243,11 @@ func (s *slowSpell) describe(f *farmStatus) string {
 func (f *farmStatus) slowCause() trackedCause {
 	s := f.spell
 	took, usual := s.pages.SlowTime()
-	c := trackedCause{causeKey: causeKey{causeSlowFarm, f.name}, Cause: Cause{
-		Level: finding.LevelLook, Farm: human.Printable(f.name), Since: s.since, IsSlowness: true,
+	c := trackedCause{
+		causeKey: causeKey{causeSlowFarm, f.name},
+		Level:    finding.LevelLook, Farm: human.Printable(f.name), Since: s.since, IsSlowness: true,
 		What: s.namePages() + " take " + FormatLatency(took.Seconds()) + ", usually " + FormatLatency(usual.Seconds()),
-	}}
+	}
 	subject := s.label(f)
 	if hosts := s.evidence.leading.hosts; len(hosts) > 0 {
 		c.Members = hosts[:min(len(hosts), MaxNamedMembers)]

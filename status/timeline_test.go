@@ -145,7 +145,7 @@ func TestLostAndRepeatedBeatsCountEachPageOnce(t *testing.T) {
 		{2, true, 7},
 		{2, true, 3}, // impossible
 	} {
-		front.Pages = []node.PageCount{{PageSource: node.PageSource{Farm: "web"}, Series: c.series, IsNew: c.isNew, PageTally: node.PageTally{Pages: c.pages}}}
+		front.Pages = []node.PageCount{{Farm: "web", Series: c.series, IsNew: c.isNew, Pages: c.pages}}
 		s.Advance(1)
 	}
 	s.Advance(10)

@@ -267,7 +267,7 @@ func (cs *clusterStatus) findLateFront() *memberStatus {
 func (cs *clusterStatus) clusterCauses() (all []trackedCause) {
 	self := human.Printable(cs.info.Name)
 	add := func(key causeKey, text, detail string, since time.Time) {
-		all = append(all, trackedCause{causeKey: key, Cause: Cause{Level: finding.LevelLook, Text: text, What: detail, Since: since}})
+		all = append(all, trackedCause{causeKey: key, Level: finding.LevelLook, Text: text, What: detail, Since: since})
 	}
 	all = append(cs.missingCertificateCause(), cs.failingAddressCause()...)
 	for i := range all {
@@ -354,9 +354,10 @@ func (cs *clusterStatus) drainedFrontsCause() []trackedCause {
 	if len(drained) == 0 || slices.ContainsFunc(cs.snapshot.Nodes, isInService) {
 		return nil
 	}
-	c := trackedCause{causeKey: causeKey{causeFrontsUnavailable, "drained"}, Cause: Cause{
-		Level: finding.LevelLook, Text: "All fronts are drained", What: "drained", Remedy: "run backhand undrain on one of them",
-	}}
+	c := trackedCause{
+		causeKey: causeKey{causeFrontsUnavailable, "drained"},
+		Level:    finding.LevelLook, Text: "All fronts are drained", What: "drained", Remedy: "run backhand undrain on one of them",
+	}
 	return []trackedCause{c.withMembers(drained)}
 }
 
@@ -537,7 +538,7 @@ func (cs *clusterStatus) noMemberCause(f *farmStatus, lost []*memberStatus) []tr
 	} else if len(sites) > 1 {
 		text = name + " are down"
 	}
-	c := trackedCause{Cause: Cause{Level: finding.LevelErrors, Text: text, Farm: human.Printable(f.name)}, causeKey: causeKey{causeNoMemberAvailable, f.name}}
+	c := trackedCause{Level: finding.LevelErrors, Text: text, Farm: human.Printable(f.name), causeKey: causeKey{causeNoMemberAvailable, f.name}}
 	switch wanted := f.hasRoute || f.traffic.Requests > 0; {
 	case !f.hasRoute && f.memberCount() == 0: // another front configures and reports its physicals
 		return nil
@@ -622,7 +623,7 @@ func (f *farmStatus) fallbackTarget() string {
 }
 
 func (cs *clusterStatus) unavailableCause(key causeKey, lost []*memberStatus, pluralNoun string) trackedCause {
-	c := trackedCause{Cause: Cause{Level: finding.LevelLook, Farm: human.Printable(key.subject), What: cs.describeProblems(lost)}, causeKey: key}.withMembers(lost)
+	c := trackedCause{Level: finding.LevelLook, Farm: human.Printable(key.subject), What: cs.describeProblems(lost), causeKey: key}.withMembers(lost)
 	if i := slices.IndexFunc(lost, (*memberStatus).isCutOff); i >= 0 {
 		c.Remedy = lost[i].describeRemedy()
 	}

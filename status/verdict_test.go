@@ -208,7 +208,7 @@ func TestErrorsThatDipAreNotReportedAsEnded(t *testing.T) {
 
 func TestFaultThatContinuesIsNotAlsoReportedAsEnded(t *testing.T) {
 	ongoing := trackedCause{
-		Cause:    Cause{Level: finding.LevelLook, Farm: "web", Members: []string{"www3"}, What: "returns 500"},
+		Level: finding.LevelLook, Farm: "web", Members: []string{"www3"}, What: "returns 500",
 		causeKey: causeKey{causeFailingMembers, "web"},
 	}
 	ended := ongoing

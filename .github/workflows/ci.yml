@@ -31,7 +31,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     container:
-      image: golang:1.26-bookworm # .ci/run installs Debian 12 packages
+      image: golang:1.27-bookworm # .ci/run installs Debian 12 packages
       # The tests create network namespaces, and cgroups for systemd and podman. --init reaps the
       # daemons that they stop, and Chromium needs the shared memory.
       options: --privileged --cgroupns=host --init --shm-size=1g

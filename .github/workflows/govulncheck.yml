@@ -12,7 +12,7 @@ jobs:
   scan:
     runs-on: ubuntu-24.04
     timeout-minutes: 15
-    container: golang:1.26-bookworm # the toolchain that builds the packages
+    container: golang:1.27-bookworm # the toolchain that builds the packages
     env:
       CGO_ENABLED: "0"
       GOFLAGS: -buildvcs=false # git rejects a clone that another user owns

@@ -34,7 +34,7 @@ func newFakeEngine() *fakeEngine {
 	sorry, _ := url.Parse("http://sorry.example/later?x=1")
 	f := &fakeEngine{chosen: make(map[string]int)}
 	for _, name := range []string{"farm_one", "farm_two", "East", "empty"} {
-		f.farms = append(f.farms, Farm{FarmInfo: node.FarmInfo{Name: name}, Chain: []string{"byAge 6", "byLoad"}})
+		f.farms = append(f.farms, Farm{Name: name, Chain: []string{"byAge 6", "byLoad"}})
 	}
 	f.farms[3].Forwards.Down = node.Forward{URL: sorry}
 	f.farms[3].Standing = node.Standing{Off: true, Why: "closed for the winter", Since: fixedNow().Add(-90 * time.Second)}

@@ -121,7 +121,7 @@ func TestMirrorRejectsInvalidRequests(t *testing.T) {
 	}{
 		"empty body":                         {"phys", "", 400, "at byte 1: expected a JSON list"},
 		"an object":                          {"phys", "{}", 400, "at byte 1: expected a JSON list"},
-		"unterminated list":                  {"phys", "[", 400, "at byte 2: expected ]"},
+		"unterminated list":                  {"phys", "[", 400, "at byte 2: invalid JSON: unexpected end"},
 		"data after the list":                {"phys", "[]  []", 400, "at byte 5: unexpected data after"},
 		"a number in the list":               {"phys", "[ 3]", 400, "at byte 3: expected an object, not a number"},
 		"null":                               {"phys", "[null]", 400, "expected a name"},

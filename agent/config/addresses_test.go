@@ -1,7 +1,6 @@
 package config
 
 import (
-	"net"
 	"strings"
 	"testing"
 
@@ -38,7 +37,7 @@ shared = ["10.58.4.100"]
 	} {
 		env := Env{Hostname: "lb1", CPUs: 1, Writable: func(string) error { return nil }}
 		for _, has := range []string{"10.58.4.1/24", "10.58.4.100/32"} {
-			env.Interfaces = append(env.Interfaces, sockaddr.IfAddr{SockAddr: sockaddr.MustIPv4Addr(has), Interface: net.Interface{Name: "eth0"}})
+			env.Interfaces = append(env.Interfaces, sockaddr.IfAddr{SockAddr: sockaddr.MustIPv4Addr(has), Name: "eth0"})
 			var got string
 			if cfg, err := Parse("f", []byte(strings.Replace(file, tt.old, tt.new, 1)), env, candidacy.Builtin()); err != nil {
 				got = err.Error()

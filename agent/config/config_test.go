@@ -19,7 +19,6 @@ import (
 	"backhand/gossip/node"
 	"backhand/gossip/text/document"
 	"backhand/gossip/wire"
-	"backhand/proxy"
 	"backhand/proxy/h1"
 )
 
@@ -42,7 +41,7 @@ func hostEnv(addrs ...string) Env {
 			name = fmt.Sprintf("eth%d", i-1)
 		}
 		e.Interfaces = append(e.Interfaces, sockaddr.IfAddr{
-			SockAddr: sockaddr.MustIPAddr(a), Interface: net.Interface{Name: name, Flags: net.FlagUp},
+			SockAddr: sockaddr.MustIPAddr(a), Name: name, Flags: net.FlagUp,
 		})
 	}
 	return e
@@ -55,8 +54,7 @@ func parseErrors(t *testing.T, text string, env Env, opts ...Option) []string {
 	if err == nil {
 		return nil
 	}
-	var errs *document.Errors
-	if !errors.As(err, &errs) {
+	if _, ok := errors.AsType[*document.Errors](err); !ok {
 		t.Fatalf("the error is a %T, want *Errors", err)
 	}
 	var out []string
@@ -155,13 +153,14 @@ farm = "web"
 	if c.Status.Path != "/backhand/" || len(c.Status.Allow) != 2 || !c.Status.Allow[0].Contains(netip.MustParseAddr("127.0.0.1")) {
 		t.Errorf("unexpected status settings: %+v", c.Status)
 	}
-	proxy := Proxy{Drain: 30 * time.Second, Settings: proxy.Settings{
+	proxy := Proxy{
+		Drain: 30 * time.Second,
 		Tries: 3, Protocols: []string{"websocket"}, Connect: time.Second, ResponseHead: time.Minute, ResponseIdle: 10 * time.Minute,
 		TunnelIdle: time.Hour, ClientHead: 10 * time.Second, ClientIdle: time.Minute, KeepAlive: 75 * time.Second,
 		ReloadPage: true,
 		BufferMax:  1 << 30, BufferTotal: 4 << 30, MaxStreams: 250,
 		Limits: &h1.Limits{Head: 64 << 10, Fields: 128, Line: 16 << 10},
-	}}
+	}
 	if d := cmp.Diff(proxy, c.Proxy, byText); d != "" {
 		t.Errorf("proxy (-want +got):\n%s", d)
 	}

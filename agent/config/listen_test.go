@@ -10,7 +10,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
-	"backhand/proxy"
 	"backhand/proxy/h1"
 )
 
@@ -229,13 +228,14 @@ max_line = 1000
 upgrade = ['WebSocket', 'mqtt/5']
 reload_page = false
 `, hostEnv())
-	want := Proxy{Drain: 30 * time.Second, Settings: proxy.Settings{
+	want := Proxy{
+		Drain: 30 * time.Second,
 		Tries: 3, Protocols: []string{"websocket", "mqtt/5"}, Connect: time.Second, ResponseHead: time.Minute, ResponseIdle: time.Second,
 		Total: 2 * time.Minute, TunnelIdle: 24 * time.Hour, ClientHead: time.Second, ClientIdle: 2 * time.Second,
 		KeepAlive: 75 * time.Second, MaxBody: 10 << 20,
 		BufferMax: 1 << 30, BufferTotal: 4 << 30, MaxStreams: 250,
 		Limits: &h1.Limits{Head: 8 << 10, Fields: 50, Line: 1000},
-	}}
+	}
 	if d := cmp.Diff(want, c.Proxy); d != "" {
 		t.Errorf("(-want +got):\n%s", d)
 	}

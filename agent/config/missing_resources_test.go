@@ -16,7 +16,7 @@ func envWithAddrs(addrs ...string) Env {
 	for _, a := range addrs {
 		name, addr, _ := strings.Cut(a, " ")
 		e.Interfaces = append(e.Interfaces, sockaddr.IfAddr{
-			SockAddr: sockaddr.MustIPAddr(addr), Interface: net.Interface{Name: name, Flags: net.FlagUp},
+			SockAddr: sockaddr.MustIPAddr(addr), Name: name, Flags: net.FlagUp,
 		})
 	}
 	return e

@@ -137,7 +137,7 @@ func New(cfg Config) (*Origin, error) {
 			return nil, err
 		}
 	}
-	o.health.Store(&health{checkResult: checkResult{reason: NotChecked}})
+	o.health.Store(&health{reason: NotChecked})
 	return o, nil
 }
 

@@ -48,8 +48,7 @@ func TestRun(t *testing.T) {
 		wg.Go(func() { o.Run(ctx, time.Second, f.changed) })
 
 		at := func(d time.Duration) { // sleep until d after the start
-			time.Sleep(time.Until(f.began.Add(d)))
-			synctest.Wait()
+			synctest.Sleep(time.Until(f.began.Add(d)))
 		}
 		at(1500 * time.Millisecond) // a check every 0.2 s
 		f.check(t)
@@ -93,8 +92,7 @@ func TestConnectFailureMarksOriginDown(t *testing.T) {
 		requests.Wait()
 		down := "2.5s ready=false connect: not accepting connections"
 		f.check(t, "0s ready=true", down)
-		time.Sleep(2 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(2 * time.Second)
 		f.check(t, "0s ready=true", down, "2.9s ready=true")
 		stop()
 		wg.Wait()

@@ -25,7 +25,7 @@ func Cluster(text string) *node.Farm {
 	if f := Snapshot(text).Farm(Farm); f != nil {
 		return f
 	}
-	return &node.Farm{FarmInfo: node.FarmInfo{Name: Farm}}
+	return &node.Farm{Name: Farm}
 }
 
 // Snapshot parses a cluster description with one member per line, ignoring blank lines and lines

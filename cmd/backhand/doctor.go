@@ -135,7 +135,7 @@ func gatherDoctorFacts(c *cli.Context) (facts *doctor.Facts, configErrs, err err
 	file := c.String("config")
 	cfg, err := config.Load(file, candidacy.Builtin())
 	if list, ok := errors.AsType[*document.Errors](err); ok {
-		facts = &doctor.Facts{Config: doctor.Config{File: file}}
+		facts = &doctor.Facts{File: file}
 		for _, m := range *list {
 			facts.Mistakes = append(facts.Mistakes, m.String())
 		}

@@ -142,10 +142,12 @@ func TestReport(t *testing.T) {
 func TestSample(t *testing.T) {
 	b := &testbed{opt: mustParseFlags(t)}
 	record := func(at time.Duration, took time.Duration, status, member int) load.Record {
-		return load.Record{Request: trace.Request{At: at, Work: took / 2}, Latency: took, Status: status, Member: member}
+		return load.Record{At: at, Work: took / 2, Latency: took, Status: status, Member: member}
 	}
-	turn := measurement{group: group{Scenario: keySlow, Fronts: 4, Gossip: time.Second}, policy: policy{key: keyAuto}, Rep: 2}
-	turn.trace = trace.Spec{Members: 2, Slowdowns: []time.Duration{30 * time.Second}, SlowdownDuration: 10 * time.Second}
+	turn := measurement{
+		Scenario: keySlow, Fronts: 4, Gossip: time.Second, policy: policy{key: keyAuto}, Rep: 2,
+		trace: trace.Spec{Members: 2, Slowdowns: []time.Duration{30 * time.Second}, SlowdownDuration: 10 * time.Second},
+	}
 	r := load.Result{CPU: .5, Refusals: 2, SendDelayP99: time.Millisecond, Records: []load.Record{
 		record(19*time.Second, 10*time.Millisecond, 200, 0),
 		record(20*time.Second, 20*time.Millisecond, 200, 0),

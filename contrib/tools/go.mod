@@ -4,7 +4,7 @@
 //	go tool -modfile=contrib/tools/go.mod staticcheck ./...
 module backhand/contrib/tools
 
-go 1.26.0
+go 1.27.0
 
 tool (
 	github.com/summerwind/h2spec/cmd/h2spec // HTTP/2 conformance tests
@@ -26,7 +26,7 @@ require (
 	golang.org/x/exp/typeparams v0.0.0-20231108232855-2478ac86f678 // indirect
 	golang.org/x/mod v0.43.0 // indirect
 	golang.org/x/net v0.63.0 // indirect
-	golang.org/x/perf v0.0.0-20260908200009-22c9c6c9d4da // indirect
+	golang.org/x/perf v0.0.0-20260929162123-406019bb8b68 // indirect
 	golang.org/x/sync v0.25.0 // indirect
 	golang.org/x/sys v0.50.0 // indirect
 	golang.org/x/text v0.44.0 // indirect

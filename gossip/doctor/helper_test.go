@@ -42,11 +42,9 @@ func healthyFacts() *Facts {
 	}
 	two, three := samplePeer(2), samplePeer(3)
 	return &Facts{
-		Config: Config{
-			File: "backhand.toml", Hash: "00000000000000aa", Cluster: "web", Name: "www1", Address: addrPort("10.58.4.1:80"),
-			Send: []gossip.Destination{group}, Accept: []netip.Prefix{prefix("10.58.4.0/24")},
-			Source: addr("10.58.4.1"), Interval: time.Second,
-		},
+		File: "backhand.toml", Hash: "00000000000000aa", Cluster: "web", Name: "www1", Address: addrPort("10.58.4.1:80"),
+		Send: []gossip.Destination{group}, Accept: []netip.Prefix{prefix("10.58.4.0/24")},
+		Source: addr("10.58.4.1"), Interval: time.Second,
 		NoAgent: "no agent answers at /state/control.sock",
 		Took:    5 * time.Second,
 		Interfaces: []Interface{

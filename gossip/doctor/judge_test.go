@@ -380,7 +380,7 @@ func TestJudgeIsPure(t *testing.T) {
 			t.Errorf("%s: a second call gave a different report: %s", c.name, diff)
 		}
 	}
-	Judge(&Facts{Config: Config{Send: []gossip.Destination{{}}}, Links: []Link{{}}}) // must not panic on empty facts
+	Judge(&Facts{Send: []gossip.Destination{{}}, Links: []Link{{}}}) // must not panic on empty facts
 }
 
 // Control characters from untrusted peers must not reach any part of the report.

@@ -153,8 +153,8 @@ func shortErrorText(err error) string {
 		return inner.Err.Error()
 	}
 	text := err.Error()
-	if i := strings.LastIndex(text, ": "); i >= 0 {
-		return text[i+2:]
+	if _, cause, ok := strings.CutLast(text, ": "); ok {
+		return cause
 	}
 	return text
 }

@@ -83,7 +83,7 @@ func (l *libraryTransport) DialTimeout(addr string, timeout time.Duration) (net.
 	if err != nil {
 		return nil, err
 	}
-	s := &trackedConn{filteredConn: filteredConn{Conn: c, filter: l.parent.currentFilter()}, owner: l}
+	s := &trackedConn{Conn: c, filter: l.parent.currentFilter(), owner: l}
 	if !l.trackConn(s) {
 		return nil, net.ErrClosed
 	}

@@ -179,7 +179,7 @@ func (t *Transport) handleStream(c *net.TCPConn) {
 		return
 	}
 	t.instance.Load().transport.deliverStream(&trackedConn{
-		filteredConn: filteredConn{Conn: c, filter: t.currentFilter(), expectLabel: true}, releaseSlot: release,
+		Conn: c, filter: t.currentFilter(), expectLabel: true, releaseSlot: release,
 	})
 }
 

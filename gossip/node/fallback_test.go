@@ -79,9 +79,9 @@ func TestFarmFallback(t *testing.T) {
 // A farm has a separate fallback for each state, such as off and down. It must never use the
 // fallback of another state.
 func TestFallbacksDoNotSubstitute(t *testing.T) {
-	f := &Farm{FarmInfo: FarmInfo{
+	f := &Farm{
 		Standing: Standing{Off: true}, Forwards: Forwards{Down: Forward{Farm: "sorry"}},
-	}}
+	}
 	if to, _ := f.Forward(); !to.IsZero() {
 		t.Errorf("a farm that is off used the fallback for down: %+v", to)
 	}

@@ -242,7 +242,7 @@ func (f *Farm) compareTimes(c Class, members []classMember, keep float64) {
 			fraction := max(0.5, 2/float64(len(members))) // of two members, the other may be at fault
 			// Without a skip, a member with most of the capacity would have no penalty at all.
 			skips := max(f.skipsForShare(m.Member, fraction), 1)
-			*m.rating(c) = rating{Penalty: Penalty{Quick: true}, speedSkips: skips}
+			*m.rating(c) = rating{Quick: true, speedSkips: skips}
 		}
 	}
 }

@@ -322,7 +322,7 @@ func TestLearnedCapacityIsBounded(t *testing.T) {
 	for i, slots := range []float64{64, 1, 8, 8, 12} {
 		f.parts.Nodes = append(f.parts.Nodes, &Node{
 			ID: ID{byte(i + 1)}, State: Up, Heard: at(0), Interval: time.Minute,
-			Services: []Service{{Farm: "web", Ready: true, Slots: slots, LoadDetail: LoadDetail{Learned: true}}},
+			Services: []Service{{Farm: "web", Ready: true, Slots: slots, Learned: true}},
 		})
 	}
 	f.advance(0)

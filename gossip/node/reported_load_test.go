@@ -14,7 +14,7 @@ func TestLastHeardReturnsLatestReport(t *testing.T) {
 	l.Heard(Load{InFlight: 9, Slots: 8, Mu: 2}, at(1))
 	l.Start()
 	l.Heard(Load{InFlight: 7, Slots: 4, Mu: 16}, at(2))
-	want := Heard{Load: Load{InFlight: 7, Slots: 4, Mu: 16}, Own: 2, At: at(2).UnixNano()}
+	want := Heard{InFlight: 7, Slots: 4, Mu: 16, Own: 2, At: at(2).UnixNano()}
 	if h := l.LastHeard(); h != want {
 		t.Errorf("got %+v, want %+v", h, want)
 	}

@@ -148,7 +148,7 @@ func (s *Snapshot) addMember(m *Member, live *LiveSet) {
 func (s *Snapshot) getOrAddFarm(name string) *Farm {
 	f := s.byName[name]
 	if f == nil {
-		f = &Farm{FarmInfo: FarmInfo{Name: name}, Prepared: map[unique.Handle[PreparedKey]]any{}}
+		f = &Farm{Name: name, Prepared: map[unique.Handle[PreparedKey]]any{}}
 		s.byName[name] = f
 		s.Farms = append(s.Farms, f)
 	}

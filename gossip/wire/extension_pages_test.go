@@ -11,13 +11,14 @@ import (
 )
 
 func TestPagesBeyondOneExtensionAreLeftOut(t *testing.T) {
-	largest := node.PageCount{Series: math.MaxUint32, IsNew: true, PageSource: node.PageSource{
+	largest := node.PageCount{
+		Series: math.MaxUint32, IsNew: true,
 		Farm: strings.Repeat("f", node.MaxFarm), Name: strings.Repeat("n", node.MaxPageSource), IsMember: true, IsQuick: true,
-	}}
+	}
 	for _, n := range largest.Fields() {
 		*n = math.MaxUint64
 	}
-	small := node.PageCount{PageSource: node.PageSource{Farm: "web"}, PageTally: node.PageTally{Pages: 1}}
+	small := node.PageCount{Farm: "web", Pages: 1}
 	sent := node.Node{Pages: []node.PageCount{largest, largest, largest, small}}
 	parts := appendPages([][]byte{nil}, 0, &sent, Hash{}, 0)
 
@@ -29,7 +30,7 @@ func TestPagesBeyondOneExtensionAreLeftOut(t *testing.T) {
 }
 
 func FuzzPages(f *testing.F) {
-	f.Add(appendPageCount(nil, &node.PageCount{PageSource: node.PageSource{Farm: "web", Name: "example.org"}, Series: 1}))
+	f.Add(appendPageCount(nil, &node.PageCount{Farm: "web", Name: "example.org", Series: 1}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var first, second node.Node
 		NewParser(Hash{}).parsePages(&reader{b: b}, &first)

@@ -59,7 +59,7 @@ const maxChunkDigits = 16
 
 // Reset prepares c for a new body. It keeps the trailer slice for reuse.
 func (c *Chunked) Reset(lim *Limits, d Direction) {
-	*c = Chunked{Section: Section{Fields: c.Fields[:0]}, limits: lim, direction: d}
+	*c = Chunked{Fields: c.Fields[:0], limits: lim, direction: d}
 }
 
 // Left returns the number of data bytes left in the current chunk, or 0 if the next byte is not

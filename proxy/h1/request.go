@@ -106,7 +106,7 @@ func ParseRequest(buf []byte, lim *Limits, r *Request) (n int, err error) {
 
 // Reset discards a partly parsed request. It keeps the header slice for reuse.
 func (r *Request) Reset() {
-	*r = Request{Head: Head{Section: Section{Fields: r.Fields[:0]}}}
+	*r = Request{Fields: r.Fields[:0]}
 }
 
 // Begun reports whether an incomplete request contains more than empty lines, which distinguishes a

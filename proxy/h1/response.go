@@ -46,7 +46,7 @@ func (r *Response) interimRepairs() *repairState {
 
 // Reset discards a partly parsed response. It keeps the header slice for reuse.
 func (r *Response) Reset() {
-	*r = Response{Head: Head{Section: Section{Fields: r.Fields[:0]}}}
+	*r = Response{Fields: r.Fields[:0]}
 }
 
 func (r *Response) parse(buf []byte, lim *Limits, method MethodID) parseResult {

@@ -26,7 +26,7 @@ func TestPatienceWithLostPages(t *testing.T) {
 		{drained, 502, false, 80},
 		{rollout.Request{VerdictTimeout: time.Minute}, 500, true, 60},
 	} {
-		lost := pageResults{{PageResult: health.PageResult{Status: tc.status}, hasHealthCheck: tc.hasHealthCheck}}
+		lost := pageResults{{Status: tc.status, hasHealthCheck: tc.hasHealthCheck}}
 		if got := findPatience(tc.request, lost); got != tc.seconds*time.Second {
 			t.Errorf("%+v: got %v", tc, got)
 		}
@@ -35,7 +35,7 @@ func TestPatienceWithLostPages(t *testing.T) {
 
 func TestWhatPagesShowAboutTheirFarm(t *testing.T) {
 	page := func(host, target string, status int) health.PageResult {
-		return health.PageResult{Page: health.Page{Host: host, Target: target}, Status: status}
+		return health.PageResult{Host: host, Target: target, Status: status}
 	}
 	for name, tc := range map[string]struct {
 		results       []health.PageResult

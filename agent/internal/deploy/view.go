@@ -142,11 +142,8 @@ func (d *Deployer) measureIdleness(h *deployment, self node.Node, s *node.Snapsh
 // newDeployPeer describes n for a host that serves the given farms.
 func newDeployPeer(n *node.Node, farms []string, now time.Time) rollout.Peer {
 	p := rollout.Peer{
-		HasOddName: !human.IsPlainName(n.Name),
-		Identity: rollout.Identity{
-			ID: n.ID.String(), Name: human.Printable(n.Name), Addr: n.Addr.String(),
-			Left: n.State == node.Leaving,
-		},
+		ID: n.ID.String(), Name: human.Printable(n.Name), Addr: n.Addr.String(),
+		HasOddName: !human.IsPlainName(n.Name), Left: n.State == node.Leaving,
 		Beat: rollout.ParseBeat(n.Deployment), Heard: n.Heard, Silent: n.IsSilent(now),
 		Proxies: !n.AnnounceOnly, Drained: n.State != node.Up,
 		IsDown: slices.ContainsFunc(n.Services, func(s node.Service) bool { return !s.Ready }),

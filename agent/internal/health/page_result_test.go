@@ -11,7 +11,7 @@ import (
 // for one that ends there, "blank", "loop" and "timeout". The pages are /0, /1 and so on.
 func parseResults(text string) (all []PageResult) {
 	for i, word := range strings.Fields(text) {
-		r := PageResult{Page: Page{Host: "a", Target: fmt.Sprint("/", i)}, IsBlank: word == "blank", IsLoop: word == "loop"}
+		r := PageResult{Host: "a", Target: fmt.Sprint("/", i), IsBlank: word == "blank", IsLoop: word == "loop"}
 		status, to, hasMoved := strings.Cut(strings.NewReplacer("blank", "200", "loop", "302").Replace(word), ">")
 		r.Status, _ = strconv.Atoi(status)
 		if r.Status == 0 {
@@ -73,7 +73,7 @@ func TestMeaningOfResults(t *testing.T) {
 }
 
 func TestSitesOfAFarmLoseTheirPagesSeparately(t *testing.T) {
-	all := []PageResult{{Page: Page{Host: "a", Target: "/"}, Status: 404}, {Page: Page{Host: "b", Target: "/"}, Status: 200}}
+	all := []PageResult{{Host: "a", Target: "/", Status: 404}, {Host: "b", Target: "/", Status: 200}}
 	Interpret(all, func(Page) Past { return Worked })
 	if !all[0].IsFault() || all[1].IsFault() {
 		t.Errorf("two home pages count as most of a site: %+v", all)

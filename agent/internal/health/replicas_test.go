@@ -62,8 +62,7 @@ func (f *dnsFarm) respond(err error, lastBytes ...byte) {
 		f.services = append(f.services, &net.SRV{Target: "pod.test.", Port: uint16(b)})
 	}
 	f.mu.Unlock()
-	time.Sleep(12 * time.Second)
-	synctest.Wait()
+	synctest.Sleep(12 * time.Second)
 }
 
 func loadDNSFarm(t *testing.T, url string) *config.Config {

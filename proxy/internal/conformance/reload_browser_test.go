@@ -232,12 +232,14 @@ func newSpoilingSite(t *testing.T) *proxy.Settings {
 		t.Fatal(errs)
 	}
 	routes, err := proxy.NewRoutes([]route.Route{
-		{Farm: "web", Chain: chain, Rules: route.Rules{
+		{
+			Farm: "web", Chain: chain,
 			ResponseFields: []route.Field{{Name: "Content-Security-Policy", Value: "img-src *"}},
-		}},
-		{Path: "/link", Answer: 200, Rules: route.Rules{
+		},
+		{
+			Path: "/link", Answer: 200,
 			ContentType: "text/html", Body: `<link rel="icon" href="data:,"><script>location = "/page/1"</script>`,
-		}},
+		},
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -105,7 +105,7 @@ type applicationGenerator struct {
 
 // generateApplication returns site n and its description.
 func generateApplication(n uint64) (workload, string) {
-	g := &applicationGenerator{siteGenerator: siteGenerator{rng: rand.New(rand.NewPCG(n, 0xa991))}}
+	g := &applicationGenerator{rng: rand.New(rand.NewPCG(n, 0xa991))}
 	g.name = drawOne(g.rng, slices.Sorted(maps.Keys(applications))...)
 	g.drawHosts()
 	g.drawLayout()

@@ -209,7 +209,7 @@ func (w *workloadRun) startAgent(name, addr string, s *modelServer, isFront bool
 	if isFront {
 		a.chain = w.newChain()
 		// The model has no logins to save by waiting for a member, and least connections does not wait.
-		r := route.Route{Farm: "web", Chain: a.chain, Rules: route.Rules{Sticky: new(false)}}
+		r := route.Route{Farm: "web", Chain: a.chain, Sticky: new(false)}
 		if w.tuned {
 			r.RetryOn = []int{500, 502, 503, 504}
 		}

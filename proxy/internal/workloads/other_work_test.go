@@ -143,7 +143,7 @@ func TestWorkloadColdStartBesideAYieldingJob(t *testing.T) {
 }
 
 func generateOtherWork(n uint64) (workload, string) {
-	g := &siteGenerator{workload: workload{from: 5, to: 40}, rng: rand.New(rand.NewPCG(n, 0x07e4))}
+	g := &siteGenerator{from: 5, to: 40, rng: rand.New(rand.NewPCG(n, 0x07e4))}
 	s := g.drawServer()
 	g.servers, g.fronts = equalServers(drawOne(g.rng, 2, 2, 2, 3, 4), s), drawOne(g.rng, 1, 2)
 	layout := drawOne(g.rng, "proxied", "proxied", "also fronts", "announcing")

@@ -271,7 +271,7 @@ func (s *modelServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.WriteString(c, "HTTP/1.1 101 OK\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n")
 		_, _ = io.Copy(io.Discard, c)
 	case "nested", "nested-nat": // calls the site through the balancer
-		inner := &modelClient{flow: flow{kind: "page"}, run: s.run}
+		inner := &modelClient{kind: "page", run: s.run}
 		if kind == "nested" {
 			inner.client = netip.MustParseAddrPort(agentAt(0)).Addr().String()
 		}

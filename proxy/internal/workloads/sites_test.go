@@ -140,7 +140,7 @@ type siteGenerator struct {
 
 // generateSite returns site n and its description.
 func generateSite(n uint64) (workload, string) {
-	g := &siteGenerator{workload: workload{from: 5, to: 30}, rng: rand.New(rand.NewPCG(n, 0x517e))}
+	g := &siteGenerator{from: 5, to: 30, rng: rand.New(rand.NewPCG(n, 0x517e))}
 	g.drawFarm()
 	return g.drawTraffic()
 }

@@ -73,8 +73,7 @@ func (w *simCluster) locked(change func()) {
 }
 
 func (w *simCluster) advance(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 }
 
 func (w *simCluster) start(fronts ...int) {

@@ -5,7 +5,7 @@ import "testing"
 func TestTemporaryCertificateIsOnlyForHandshakes(t *testing.T) {
 	m := New(Config{})
 	m.settings.Store(&activeSettings{
-		Settings: Settings{Names: []string{"a.test", "dns.test"}}, usesDNS: map[string]bool{"dns.test": true},
+		Names: []string{"a.test", "dns.test"}, usesDNS: map[string]bool{"dns.test": true},
 	})
 	pair := m.HandshakeCertificate("a.test")
 	if pair == nil || pair.Leaf.VerifyHostname("a.test") == nil || m.Certificate("a.test") != nil {

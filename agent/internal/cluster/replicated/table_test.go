@@ -114,8 +114,7 @@ func (c *cluster) set(i int, value string, lifetime time.Duration) {
 // for the test's key.
 func (c *cluster) wantAfter(d time.Duration, want string) {
 	c.t.Helper()
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 	for i, h := range c.hosts {
 		got := ""
 		if e, _ := h.Get("key"); e.IsSet(time.Now()) {

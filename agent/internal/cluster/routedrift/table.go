@@ -86,7 +86,7 @@ func NewTable(sites []Site, isMember bool) *Table {
 	slices.SortFunc(all, func(a, b namedEntry) int {
 		return cmp.Or(cmp.Compare(a.key, b.key), cmp.Compare(a.name, b.name))
 	})
-	t := &Table{summary: summary{isMember: isMember}}
+	t := &Table{isMember: isMember}
 	var contents [numBuckets][]byte
 	for _, e := range slices.CompactFunc(all, func(a, b namedEntry) bool { return a.key == b.key }) {
 		t.entries, t.names = append(t.entries, e.entry), append(t.names, e.name)

@@ -199,13 +199,13 @@ func ParseBeat(data []byte) Beat {
 	case len(data) == 0:
 		return Beat{}
 	case len(data) < beatHeaderSize:
-		return Beat{Deployment: Deployment{Step: Failed + 1}}
+		return Beat{Step: Failed + 1}
 	}
 	be := binary.BigEndian
-	b := Beat{Deployment: Deployment{
+	b := Beat{
 		Step: Step(data[0]), Ticket: be.Uint64(data[1:]), Token: be.Uint64(data[9:]),
 		Failure: be.Uint64(data[17:]),
-	}}
+	}
 	count, rest := int(data[beatHeaderSize-1]), data[beatHeaderSize:min(len(data), maxBeatSize)]
 	for i := range min(count, len(rest)/8, MaxAcks) {
 		b.Acks = append(b.Acks, be.Uint64(rest[8*i:]))

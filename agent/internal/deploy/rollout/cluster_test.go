@@ -131,8 +131,8 @@ func (c *modelCluster) advance(n *modelNode) {
 	v.Peers = n.roster.Update(v.Peers)
 	n.host.Advance(v)
 	self := Peer{
-		Identity: Identity{ID: n.name, Name: n.name, Addr: n.name, Farms: n.farms, Balancer: n.farms == nil},
-		Beat:     NewBeat([]Deployment{n.host.Announce()}, false), Proxies: n.farms == nil,
+		ID: n.name, Name: n.name, Addr: n.name, Farms: n.farms, Balancer: n.farms == nil,
+		Beat: NewBeat([]Deployment{n.host.Announce()}, false), Proxies: n.farms == nil,
 		Drained: n.drained || n.host.Step.Drains(), Unhealthy: n.unhealthy,
 	}
 	self.Beat.Acks = acks

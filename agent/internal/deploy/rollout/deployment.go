@@ -72,8 +72,8 @@ func parseDeployment(data []byte) Deployment {
 		InPlace: flags&flagInPlace != 0, StandsIn: flags&flagStandsIn != 0, IsSlow: flags&flagSlow != 0,
 		HasOwnVersion: flags&flagHasOwnVersion != 0, ServesMost: flags&flagServesMost != 0,
 		Ticket: be.Uint64(data[7:]), Token: be.Uint64(data[15:]), Failure: be.Uint64(data[23:]),
-		Round: be.Uint32(data[31:]),
-		Needs: Needs{HoldsTurn: flags&flagHoldsTurn != 0, Wanted: be.Uint64(data[35:])},
+		Round:     be.Uint32(data[31:]),
+		HoldsTurn: flags&flagHoldsTurn != 0, Wanted: be.Uint64(data[35:]),
 	}
 }
 

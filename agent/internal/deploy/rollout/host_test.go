@@ -172,8 +172,8 @@ func TestRosterDropsOnlyNodesThatAreGone(t *testing.T) {
 		"left":                 {before: Peer{Identity: left}},
 		"left, then restart":   {before: Peer{Identity: left}, restart: true},
 		"left while deploying": {before: Peer{Identity: left, Beat: Beat{Deployment: Deployment{Step: Running}}}, kept: true},
-		"address reused":       {before: Peer{Identity: old}, table: []Peer{{Identity: Identity{ID: "2", Addr: "a"}}}},
-		"name reused":          {before: Peer{Identity: old}, table: []Peer{{Identity: Identity{ID: "2", Name: "www"}}}},
+		"address reused":       {before: Peer{Identity: old}, table: []Peer{{ID: "2", Addr: "a"}}},
+		"name reused":          {before: Peer{Identity: old}, table: []Peer{{ID: "2", Name: "www"}}},
 	} {
 		r := new(Roster)
 		r.Update([]Peer{tc.before})
@@ -227,9 +227,9 @@ func TestDrainingHostReturnsWithoutAnObjection(t *testing.T) {
 }
 
 func FuzzParseBeat(f *testing.F) {
-	f.Add(Beat{Deployment: Deployment{Step: Waiting, Ticket: 1, Token: 2, Failure: 3}, Acks: []uint64{4, 5}}.Encode())
+	f.Add(Beat{Step: Waiting, Ticket: 1, Token: 2, Failure: 3, Acks: []uint64{4, 5}}.Encode())
 	f.Add(Beat{WantsDrain: true, Reports: []Report{{6, BadRelease, 1, 2, 3}}, Stall: Delay{"a", "b"}}.Encode())
-	f.Add(NewBeat([]Deployment{{Verdict: Pending, Round: 1, Needs: Needs{Wanted: 2}}, {Scope: 3, Step: Running, InPlace: true}}, false).Encode())
+	f.Add(NewBeat([]Deployment{{Verdict: Pending, Round: 1, Wanted: 2}, {Scope: 3, Step: Running, InPlace: true}}, false).Encode())
 	f.Add([]byte{1})
 	f.Fuzz(func(t *testing.T, data []byte) {
 		b := ParseBeat(data)
@@ -271,7 +271,7 @@ func TestHostKeepsWaitingBesideAQueuedRepair(t *testing.T) {
 		h := &Host{deployedPeers: map[string]bool{}}
 		h.Request.HealthTimeout = 20 * time.Second
 		farms := []string{"web"}
-		bad := Peer{Identity: Identity{ID: "b", Name: "b", Farms: farms}}
+		bad := Peer{ID: "b", Name: "b", Farms: farms}
 		bad.Beat.Step, bad.Beat.Verdict = step, Bad
 		v := &View{
 			Now: time.Unix(1e9, 0), AllFarms: farms, Farms: farms, Peers: []Peer{bad},

@@ -51,7 +51,7 @@ func (h *Host) findObjection(v *View, kinds ...Objection) Delay {
 			continue
 		}
 		farm := v.AllFarms[r.Farm]
-		member := Peer{Identity: Identity{Name: "a member of farm " + farm}}
+		member := Peer{Name: "a member of farm " + farm}
 		if i := slices.IndexFunc(v.Peers, func(p Peer) bool { return HashID(p.ID) == r.Member }); i >= 0 {
 			member = v.Peers[i]
 		}

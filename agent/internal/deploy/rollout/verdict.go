@@ -59,7 +59,7 @@ type trialState struct {
 func (h *Host) beginTrial() {
 	h.Verdict, h.Reason = Pending, ""
 	h.beginRound()
-	h.judgment = Judgment{Verdict: Pending, Needs: Needs{HoldsTurn: true}}
+	h.judgment = Judgment{Verdict: Pending, HoldsTurn: true}
 }
 
 func (h *Host) beginRound() { h.round = max(uint32(h.newToken()), 1) }

@@ -117,9 +117,9 @@ func (j *Judge) Update(r Report, s Situation) rollout.Judgment {
 		return j.judgeSpeed(result, s) // a slow release often has an open request
 	}
 	return rollout.Judgment{
-		Verdict: rollout.Pending,
-		Reason:  fmt.Sprintf("%s; the verdict takes at most %v", d.progress, deadline),
-		Needs:   rollout.Needs{HoldsTurn: true, Wanted: d.Wanted | result.Wanted},
+		Verdict:   rollout.Pending,
+		Reason:    fmt.Sprintf("%s; the verdict takes at most %v", d.progress, deadline),
+		HoldsTurn: true, Wanted: d.Wanted | result.Wanted,
 	}
 }
 

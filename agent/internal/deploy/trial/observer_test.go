@@ -49,7 +49,7 @@ func TestObserverSeparatesTheReleases(t *testing.T) {
 		record(f.Members[0], node.Failed, duringProgram)
 		record(f.Members[0], node.Rejected, time.Now())
 		record(f.Members[1], node.Failed, time.Now())
-		want := Page{Key: 1, Label: "GET /reset/*/form", Requests: 6, Farm: "web", History: History{Served: true}, Before: ok(1), Others: failed(2), Trial: Counts{Rejected: 1}}
+		want := Page{Key: 1, Label: "GET /reset/*/form", Requests: 6, Farm: "web", Served: true, Before: ok(1), Others: failed(2), Trial: Counts{Rejected: 1}}
 		if got := o.Reports(1, time.Now())[sender].Pages; len(got) != 1 || got[0] != want {
 			t.Errorf("got %+v, want %+v", got, want)
 		}
@@ -78,8 +78,10 @@ func TestErrorsBeforeALateVerdictComeWithTheirSuccesses(t *testing.T) {
 	o := new(Observer)
 	f, _ := observe(o, rollout.Deployment{Step: rollout.Running}, idle)
 	for _, result := range []node.Result{node.Completed, node.Failed, node.Completed} {
-		s := proxy.ReleaseSample{Member: f.Members[1], Start: time.Now(), Page: 1}
-		s.Result = result
+		s := proxy.ReleaseSample{
+			Member: f.Members[1], Start: time.Now(), Page: 1,
+			Result: result,
+		}
 		o.Record(s)
 	}
 	observe(o, rollout.Deployment{Step: rollout.Failed, Verdict: rollout.Bad, Round: 1}, idle)
@@ -117,8 +119,10 @@ func TestFailuresSinceTheReleaseAreItsOwn(t *testing.T) {
 			observe(o, idle, judged)
 			time.Sleep(5 * time.Minute)
 			f, _ := observe(o, waiting, judged)
-			s := proxy.ReleaseSample{Member: f.Members[1], Start: time.Now(), Page: 1}
-			s.Result = node.Failed
+			s := proxy.ReleaseSample{
+				Member: f.Members[1], Start: time.Now(), Page: 1,
+				Result: node.Failed,
+			}
 			if tc.failedAgo > 0 {
 				s.FailedAt = time.Now().Add(-tc.failedAgo)
 			}

@@ -9,7 +9,6 @@ import (
 
 	"backhand/agent/internal/report/kinds"
 	"backhand/status"
-	"backhand/status/history"
 )
 
 // timedPage is a request in a speedCase.
@@ -58,7 +57,7 @@ func (c speedCase) record(random *rand.Rand) kinds.Recording {
 			return kinds.NewTimes(1, time.Duration(backlog*float64(time.Second)))
 		}
 		for i := range 200 {
-			key := kinds.HostKind{Host: host, Kind: history.Kind{Name: mix[i%len(mix)]}}
+			key := kinds.HostKind{Host: host, Name: mix[i%len(mix)]}
 			u := r.Before[key]
 			u.Add(serve(random.ExpFloat64()/rate, 1))
 			u.Rate += rate / 200
@@ -81,7 +80,7 @@ func (c speedCase) record(random *rand.Rand) kinds.Recording {
 			p.kind = mix[random.IntN(len(mix))]
 			url := [2]int{len(p.kind), int(math.Pow(100, random.Float64())) * (len(p.kind) - 1)}
 			p.isRepeat, seen[url] = seen[url], true
-			key := kinds.HostKind{Host: host, Kind: history.Kind{Name: p.kind}}
+			key := kinds.HostKind{Host: host, Name: p.kind}
 			*list = append(*list, kinds.Sample{HostKind: key, Times: serve(pause, slowdown(p)), At: time.Time{}.Add(p.age), IsRepeat: p.isRepeat})
 		}
 	}

@@ -77,7 +77,7 @@ func newWorld(t *testing.T, provider string, hosts int, seed uint64) *world {
 	w.versions = []zoneVersion{{}}
 	for i := range hosts {
 		h := &host{
-			world: w, Condition: Condition{CanServe: true}, name: fmt.Sprint("www", i+1),
+			world: w, CanServe: true, name: fmt.Sprint("www", i+1),
 			addr: netip.AddrFrom4([4]byte{192, 0, 2, byte(i + 1)}), rand: rand.New(rand.NewPCG(seed, uint64(i+1))),
 		}
 		h.local, h.memory = []netip.Addr{h.addr}, &memory{save: func(Saved) {}}

@@ -154,7 +154,7 @@ func (h *Host) netlinkAddr(a netip.Addr) (netlink.Link, *netlink.Addr) {
 	} else {
 		e.Flags = unix.IFA_F_NODAD | unix.IFA_F_NOPREFIXROUTE // the manager has already probed
 	}
-	return &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: h.conns[a].ifi.Index}}, e
+	return &netlink.Device{Index: h.conns[a].ifi.Index}, e
 }
 
 // Hold implements [Network].

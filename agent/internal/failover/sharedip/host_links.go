@@ -27,7 +27,7 @@ func (h *Host) Links(of, shared []netip.Addr) (links []Link) {
 // some, which at worst delays a conclusion until the next call.
 func describeLink(ifi *net.Interface, shared, clients []netip.Addr) Link {
 	l := Link{Name: ifi.Name}
-	device := &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: ifi.Index}}
+	device := &netlink.Device{Index: ifi.Index}
 	own, _ := netlink.AddrList(device, netlink.FAMILY_ALL)
 	for _, have := range own {
 		bits, _ := have.Mask.Size()

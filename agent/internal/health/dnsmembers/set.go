@@ -94,7 +94,7 @@ func (s *Set) SetServices(records []net.SRV, now time.Time) {
 	for _, r := range records {
 		addr := net.JoinHostPort(r.Target, strconv.Itoa(int(r.Port)))
 		if find(next, addr) == nil {
-			next = append(next, Replica{Replica: node.Replica{Addr: addr}, Priority: r.Priority, Weight: r.Weight})
+			next = append(next, Replica{Addr: addr, Priority: r.Priority, Weight: r.Weight})
 		}
 	}
 	s.replace(s.appendMissing(next, now))

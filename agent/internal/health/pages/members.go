@@ -28,10 +28,11 @@ type otherMembers struct{ others, queued, deploying int }
 // serves the farm from origin.
 func (f *farm) watchMembers(s *node.Snapshot, members *node.Farm, origin *health.Origin, now time.Time) {
 	self, before := members.Self, f.members
-	f.members = membership{homePage: origin.HomePage(), ownState: ownState{
-		isReady: self.Service.Ready, isDrained: self.IsDraining(),
+	f.members = membership{
+		homePage: origin.HomePage(),
+		isReady:  self.Service.Ready, isDrained: self.IsDraining(),
 		isInstalling: rollout.ParseBeat(self.Node.Deployment).Step.IsInstalling(),
-	}}
+	}
 	if f.members.ownState != before.ownState || f.members.homePage != before.homePage {
 		f.isUrgent = true
 		if self.Service.Ready {

@@ -51,8 +51,7 @@ func TestVerifierFollowsIdleServers(t *testing.T) {
 		go v.Run(t.Context())
 		wantFailed := func(after time.Duration, want string) {
 			t.Helper()
-			time.Sleep(after)
-			synctest.Wait()
+			synctest.Sleep(after)
 			got := ""
 			for _, m := range snapshot.Load().Farm("web").Members {
 				if m.Contact() == node.ContactFailed {

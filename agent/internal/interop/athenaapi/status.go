@@ -23,7 +23,7 @@ func (e *Engine) Farms(now time.Time) []athena.Farm {
 	}
 	var out []athena.Farm
 	for _, name := range farmNames(cfg, snap) {
-		f := athena.Farm{FarmInfo: node.FarmInfo{Name: name}, Chain: ChainFor(cfg, name).Text()}
+		f := athena.Farm{Name: name, Chain: ChainFor(cfg, name).Text()}
 		if info, ok := infoByName[name]; ok {
 			f.FarmInfo = info
 		}

@@ -20,10 +20,11 @@ func noteOf(records ...[]byte) []byte {
 }
 
 func sampleState() stateRecord {
-	return stateRecord{isFarm: true, name: "reports", axis: upDown, state: state{
+	return stateRecord{
+		isFarm: true, name: "reports", axis: upDown,
 		disabled: true, reason: "on fire", author: "10.58.4.9", since: start.Add(-90 * time.Second),
 		version: version{1_790_000_000_000, id(7)},
-	}}
+	}
 }
 
 func sampleStats() statsRecord {
@@ -68,13 +69,11 @@ func TestNoteRoundTrip(t *testing.T) {
 		for range rapid.IntRange(0, 4).Draw(rt, "states") {
 			v := stateRecord{
 				isFarm: rapid.Bool().Draw(rt, "farm"), name: rapid.StringMatching(`[a-z0-9._-]{1,32}`).Draw(rt, "name"),
-				axis: stateAxis(rapid.IntRange(0, 1).Draw(rt, "pair")),
-				state: state{
-					disabled: rapid.Bool().Draw(rt, "set"), drain: rapid.Bool().Draw(rt, "drain"), reason: sanitizeText(text.Draw(rt, "why"), node.MaxWhy),
-					author: sanitizeText(text.Draw(rt, "by"), MaxBy), since: age.Draw(rt, "since"),
-					version: version{
-						rapid.Uint64Range(1, unixMillis(start)+maxCounterLeadMillis).Draw(rt, "counter"), id(rapid.Uint64Min(1).Draw(rt, "node")),
-					},
+				axis:     stateAxis(rapid.IntRange(0, 1).Draw(rt, "pair")),
+				disabled: rapid.Bool().Draw(rt, "set"), drain: rapid.Bool().Draw(rt, "drain"), reason: sanitizeText(text.Draw(rt, "why"), node.MaxWhy),
+				author: sanitizeText(text.Draw(rt, "by"), MaxBy), since: age.Draw(rt, "since"),
+				version: version{
+					rapid.Uint64Range(1, unixMillis(start)+maxCounterLeadMillis).Draw(rt, "counter"), id(rapid.Uint64Min(1).Draw(rt, "node")),
 				},
 			}
 			v.drain = v.drain && !v.isFarm && !v.disabled && v.axis == onOff

@@ -90,8 +90,7 @@ func TestAccessLogIsWrittenWithinASecond(t *testing.T) {
 		if n := len(out.writes()); n != 0 {
 			t.Errorf("%d writes at once, want none: lines are gathered", n)
 		}
-		time.Sleep(flushInterval)
-		synctest.Wait()
+		synctest.Sleep(flushInterval)
 		if n := len(out.writes()); n != 1 {
 			t.Errorf("%d writes after a second, want 1", n)
 		}

@@ -78,8 +78,7 @@ func TestEventsSurviveACrash(t *testing.T) {
 			event(3, "errors", 6, 25), event(4, "stale", 25, -1),
 		} {
 			s.Put(e)
-			time.Sleep(minWriteInterval)
-			synctest.Wait()
+			synctest.Sleep(minWriteInterval)
 		}
 		c := newStore(dir).Load()
 		want := "started; down (for at least 20 s); errors (for 19 s); silent (end unknown)"

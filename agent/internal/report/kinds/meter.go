@@ -94,7 +94,7 @@ func (m *meter) addSample(o *proxy.Outcome, stratum int, weight uint32) {
 		r.addOwn(e, o)
 	}
 	if _, exists := m.unsent[e.source]; !exists && len(m.unsent) >= maxUnsent {
-		e.source = source{Kind: history.Kind{Farm: e.Farm}}
+		e.source = source{Farm: e.Farm}
 	}
 	e.Add(m.unsent[e.source].Times)
 	m.unsent[e.source] = e

@@ -107,8 +107,10 @@ func collectReplies[Q, A any](
 ) []Reply[A] {
 	var replies []Reply[A]
 	for r := range cluster.Ask[A](ctx, opt.Peers, opt.Peers.Callable(), cluster.Question[Q]{Type: message, Body: q}) {
-		reply := Reply[A]{Answer: r.Answer, Received: time.Now(), IsFront: cluster.MayBeLoadBalancer(r.Node)}
-		reply.Name = human.Printable(r.Node.Name)
+		reply := Reply[A]{
+			Answer: r.Answer, Received: time.Now(), IsFront: cluster.MayBeLoadBalancer(r.Node),
+			Name: human.Printable(r.Node.Name),
+		}
 		if r.Err != nil {
 			reply.Problem = describeCallError(r.Err)
 		}
@@ -116,8 +118,10 @@ func collectReplies[Q, A any](
 	}
 	if !opt.Announce {
 		answer, err := answerLocally(q)
-		own := Reply[A]{Answer: answer, Received: time.Now(), IsFront: true}
-		own.Name = opt.Config().Node.Name
+		own := Reply[A]{
+			Answer: answer, Received: time.Now(), IsFront: true,
+			Name: opt.Config().Node.Name,
+		}
 		if err != nil {
 			own.Problem = err.Error()
 		}

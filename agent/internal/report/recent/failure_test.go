@@ -119,7 +119,7 @@ func TestMergeFailures(t *testing.T) {
 			r.Record(o)
 		}
 		answer := r.Failures(control.FailureQuery{}, name, testStart.Add(skew+time.Minute))
-		return Reply[FailureAnswer]{QueriedHost: control.QueriedHost{Name: name}, Answer: answer, Received: testStart.Add(time.Minute)}
+		return Reply[FailureAnswer]{Name: name, Answer: answer, Received: testStart.Add(time.Minute)}
 	}
 	replies := []Reply[FailureAnswer]{
 		reply("lb1", time.Hour, false, failedOutcome(time.Second, "a", 502, "closed"), failedOutcome(30*time.Second, "a", 500, "")),
@@ -138,7 +138,7 @@ func TestMergeFailures(t *testing.T) {
 	if got := listIDs(MergeFailures(control.FailureQuery{All: true}, replies, now).Failures); got != withHops {
 		t.Errorf("with All: got %q", got)
 	}
-	replies = append(replies, Reply[FailureAnswer]{QueriedHost: control.QueriedHost{Name: "lb3", Problem: "silent"}, IsFront: true})
+	replies = append(replies, Reply[FailureAnswer]{Name: "lb3", Problem: "silent", IsFront: true})
 	if got := listIDs(MergeFailures(control.FailureQuery{}, replies, now).Failures); got != withHops {
 		t.Errorf("without a front's answer: got %q", got)
 	}

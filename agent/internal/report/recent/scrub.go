@@ -82,8 +82,8 @@ func cutUserinfo(path string) string {
 // cleanHost returns a host with an optional port, which it omits if it is a default, or invalid.
 func cleanHost(host string) string {
 	name, port := host, ""
-	if i := strings.LastIndexByte(host, ':'); i >= 0 && host[len(host)-1] != ']' {
-		name, port = host[:i], host[i+1:]
+	if !strings.HasSuffix(host, "]") {
+		name, port, _ = strings.CutLast(host, ":")
 	}
 	for i := range len(name) {
 		c := name[i]

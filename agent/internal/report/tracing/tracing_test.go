@@ -68,8 +68,7 @@ func (f *fakeCollectors) addSpans(n int, wait time.Duration) {
 	for range n {
 		f.enqueue(make([]proxy.Span, 1))
 	}
-	time.Sleep(wait)
-	synctest.Wait()
+	synctest.Sleep(wait)
 }
 
 // check verifies the number of spans that the endpoint "good" has received and the number of lost

@@ -36,7 +36,7 @@ type rule struct {
 
 var matchAll = match{path: "/"}
 
-func newRule(m match, from ...*directive) *rule { return &rule{match: m, table: table{sources: from}} }
+func newRule(m match, from ...*directive) *rule { return &rule{match: m, sources: from} }
 
 // matchPrefix matches the paths that begin with prefix, which may end in the middle of a segment.
 func matchPrefix(prefix string) match {

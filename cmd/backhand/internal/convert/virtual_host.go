@@ -133,8 +133,8 @@ func (h *claimedHosts) includes(host string) bool {
 // parseListenAddress parses "80", "*:80", ":::80", "[::]:80", "10.0.0.1:80" and "10.0.0.1".
 func parseListenAddress(text string) (netip.AddrPort, bool) {
 	host, digits := text, "80"
-	if i := strings.LastIndexByte(text, ':'); i >= 0 && !strings.HasSuffix(text, "]") {
-		host, digits = text[:i], text[i+1:]
+	if before, after, ok := strings.CutLast(text, ":"); ok && !strings.HasSuffix(text, "]") {
+		host, digits = before, after
 	} else if tomlNumber(text) == text {
 		host, digits = "", text
 	}

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/chromedp/cdproto/network"
-	cdpruntime "github.com/chromedp/cdproto/runtime"
 	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/remote"
 
 	"backhand/gossip/gossiptest/lab"
 )
@@ -66,7 +66,6 @@ func (s browserSetup) start(t *testing.T) browser {
 		chromedp.NoSandbox, // the test may be root
 		chromedp.Flag("disable-component-update", true),
 		chromedp.Flag("no-proxy-server", true),
-		chromedp.WSURLReadTimeout(time.Minute),
 	)
 	for name, value := range s.flags() {
 		opts = append(opts, chromedp.Flag(name, value))
@@ -97,7 +96,7 @@ func (s browserSetup) startOn(t *testing.T, host *lab.Host, port int, moreArgs .
 	if err := process.WaitFor(ctx, "DevTools listening"); err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel = chromedp.NewRemoteAllocator(ctx, "http://"+host.Forward(t, fmt.Sprint("127.0.0.1:", port)))
+	ctx, cancel = remote.NewAllocator(ctx, "http://"+host.Forward(t, fmt.Sprint("127.0.0.1:", port)))
 	t.Cleanup(cancel)
 	return openTab(ctx, t)
 }
@@ -119,21 +118,24 @@ func openTab(ctx context.Context, t *testing.T) browser {
 	t.Helper()
 	ctx, cancel := chromedp.NewContext(ctx)
 	t.Cleanup(cancel)
-	chromedp.ListenTarget(ctx, func(event any) {
+	err := chromedp.Listen(ctx, func(event any) {
 		if e, ok := event.(*network.EventLoadingFailed); ok && ctx.Err() == nil {
 			t.Log("Chromium:", e.ErrorText) // a script sees only "Failed to fetch"
 		}
 	})
-	b := browser{t, ctx}
-	b.run()
-	return b
+	if err != nil {
+		t.Fatalf("Chromium: %v", err)
+	}
+	return browser{t, ctx}
 }
 
-func (b browser) run(actions ...chromedp.Action) {
+func (b browser) run[T any](action chromedp.Action[T]) T {
 	b.t.Helper()
-	if err := chromedp.Run(b.ctx, actions...); err != nil {
+	result, err := chromedp.Run(b.ctx, action)
+	if err != nil {
 		b.t.Fatalf("Chromium: %v", err)
 	}
+	return result
 }
 
 // open loads a page and returns its protocol: http/1.1, h2 or h3.
@@ -144,10 +146,7 @@ func (b browser) open(url string) (protocol string) {
 }
 
 // eval returns the value of a JavaScript expression, which is a string or a promise of one.
-func (b browser) eval(script string) (result string) {
+func (b browser) eval(script string) string {
 	b.t.Helper()
-	b.run(chromedp.Evaluate(script, &result, func(p *cdpruntime.EvaluateParams) *cdpruntime.EvaluateParams {
-		return p.WithAwaitPromise(true)
-	}))
-	return result
+	return b.run(chromedp.Evaluate[string](script, chromedp.EvalAwaitPromise))
 }

@@ -60,14 +60,14 @@ func (c *labCluster) testStatusPage(t *testing.T, want map[string]string) {
 }
 
 // readStatusRows opens the status page and reads its rows.
-func readStatusRows(t *testing.T, url string) (rows []pageRow) {
+func readStatusRows(t *testing.T, url string) []pageRow {
 	t.Helper()
-	runInBrowser(t, url+"?as=table", chromedp.WaitVisible("table", chromedp.ByQuery), chromedp.Evaluate(readRows, &rows))
-	return rows
+	return runInBrowser(t, url+"?as=table", "table", chromedp.Evaluate[[]pageRow](readRows))
 }
 
-// runInBrowser opens a page in a new Chromium process, runs the actions and stops the process.
-func runInBrowser(t *testing.T, url string, do ...chromedp.Action) {
+// runInBrowser opens a page in a new Chromium process, and runs the action once the element is
+// visible. It then stops the process.
+func runInBrowser[T any](t *testing.T, url string, element chromedp.CSS, action chromedp.Action[T]) (result T) {
 	t.Helper()
 	opts := append(slices.Clone(chromedp.DefaultExecAllocatorOptions[:]),
 		chromedp.NoSandbox, // the test runs as root
@@ -77,7 +77,6 @@ func runInBrowser(t *testing.T, url string, do ...chromedp.Action) {
 		chromedp.Flag("disable-quic", true),
 		chromedp.Flag("disable-sync", true),
 		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"),
-		chromedp.WSURLReadTimeout(time.Minute),
 	)
 	runtime.LockOSThread() // Chromium is killed when the thread that started it ends
 	defer runtime.UnlockOSThread()
@@ -87,7 +86,12 @@ func runInBrowser(t *testing.T, url string, do ...chromedp.Action) {
 	defer end()
 	ctx, cancel := context.WithTimeoutCause(ctx, 4*time.Minute, fmt.Errorf("Chromium did not show %s within 4 min", url))
 	defer cancel()
-	if err := chromedp.Run(ctx, append([]chromedp.Action{chromedp.Navigate(url)}, do...)...); err != nil {
+	err := chromedp.Do(ctx, chromedp.Navigate(url), chromedp.WaitVisible(element))
+	if err == nil {
+		result, err = chromedp.Run(ctx, action)
+	}
+	if err != nil {
 		t.Fatalf("look at %s: %v (%v)", url, err, context.Cause(ctx))
 	}
+	return result
 }

@@ -133,7 +133,7 @@ func startSteadyLoad(t *testing.T, url string, every time.Duration) {
 
 // waitForKCell waits until the route's K (requests per member between two beats) meets the
 // condition, and returns the cell that shows it on the status page.
-func waitForKCell(t *testing.T, a *agent.Agent, url string, wanted func(k *float64) bool) (cell kCell) {
+func waitForKCell(t *testing.T, a *agent.Agent, url string, wanted func(k *float64) bool) kCell {
 	t.Helper()
 	lab.Eventually(t, 20*time.Second, func() error {
 		if v := a.View(); len(v.Routes) != 1 || !wanted(v.Routes[0].K) || len(v.Rows) < 2 {
@@ -141,6 +141,5 @@ func waitForKCell(t *testing.T, a *agent.Agent, url string, wanted func(k *float
 		}
 		return nil
 	})
-	runInBrowser(t, url+"/backhand/", chromedp.WaitVisible("#routes", chromedp.ByQuery), chromedp.Evaluate(readK, &cell))
-	return cell
+	return runInBrowser(t, url+"/backhand/", "#routes", chromedp.Evaluate[kCell](readK))
 }

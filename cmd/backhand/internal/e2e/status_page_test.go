@@ -110,13 +110,12 @@ func TestStatusPage(t *testing.T) {
 		n.waitForView(t, "all three", func(v status.View) bool { return len(v.Rows) == 3 && len(v.Events) > 0 })
 	}
 	startSteadyLoad(t, "http://"+www2.addr, 30*time.Millisecond)
-	runInBrowser(t, "http://"+www1.addr+"/backhand/?all=causes&url=/cart", chromedp.ActionFunc(func(ctx context.Context) error {
+	runInBrowser(t, "http://"+www1.addr+"/backhand/?all=causes&url=/cart", "#verdict", chromedp.Func(func(ctx context.Context, tab *chromedp.Target) error {
 		shows := func(selector, pattern string, within time.Duration) {
 			t.Helper()
 			began := time.Now()
 			lab.Eventually(t, time.Minute, func() error {
-				var text string
-				err := chromedp.Evaluate(fmt.Sprintf(`document.images.length ? "an image" : document.querySelector(%q).innerText`, selector), &text).Do(ctx)
+				text, err := chromedp.Evaluate[string](fmt.Sprintf(`document.images.length ? "an image" : document.querySelector(%q).innerText`, selector))(ctx, tab)
 				if err != nil || !regexp.MustCompile(pattern).MatchString(strings.Join(strings.Fields(text), " ")) {
 					return fmt.Errorf("%s has %q (%v), want %q", selector, text, err, pattern)
 				}

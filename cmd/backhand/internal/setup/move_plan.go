@@ -42,7 +42,7 @@ func planMove(ctx context.Context, program string, port uint16, configDir string
 	if !known || server.rewrite == nil {
 		return nil, errors.New("only nginx and Debian's apache2 can be moved, and only by root")
 	}
-	m := &webServerMove{serverEdit: serverEdit{serverName: program, server: server}, current: standardEndpoint, to: ports{http: port}}
+	m := &webServerMove{serverName: program, server: server, current: standardEndpoint, to: ports{http: port}}
 	if other := findPortOwner(netip.AddrPortFrom(loopback, port)); other != "" {
 		return nil, fmt.Errorf("%s is using port %d: choose a free port in --origin", other, port)
 	}

@@ -87,7 +87,7 @@ func (w *wizard) findSitemap(site config.Site) (path string) {
 	}
 	var best sitemapReport
 	for _, path := range proxy.UsualSitemaps() {
-		r := sitemapReport{Sitemap: route.Sitemap{Hosts: hosts, Path: path}}
+		r := sitemapReport{Hosts: hosts, Path: path}
 		r.problem = newSitemapReader(routes).ReadSitemap(r.Sitemap, len(w.parsed.Sitemaps), get, r.add)
 		if r.pages > 0 {
 			w.printSitemap(r)

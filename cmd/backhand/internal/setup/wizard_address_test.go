@@ -20,8 +20,10 @@ func hostEnv(t *testing.T, addresses []string) config.Env {
 	}
 	env.Interfaces, env.Writable = nil, func(string) error { return nil }
 	for _, text := range addresses {
-		a := sockaddr.IfAddr{SockAddr: sockaddr.MustIPAddr(text)}
-		a.Name = "eth0"
+		a := sockaddr.IfAddr{
+			SockAddr: sockaddr.MustIPAddr(text),
+			Name:     "eth0",
+		}
 		env.Interfaces = append(env.Interfaces, a)
 	}
 	return env

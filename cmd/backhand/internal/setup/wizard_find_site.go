@@ -7,7 +7,6 @@ import (
 
 	"backhand/agent/config"
 	"backhand/gossip/node"
-	"backhand/proxy/route"
 )
 
 func withoutWWW(name string) string { return strings.TrimPrefix(name, "www.") }
@@ -74,7 +73,7 @@ func (w *wizard) hasOrigin(farm string) bool {
 // routes or without --domain, a site is known by its farm.
 func (w *wizard) findSite() *config.Route {
 	if (len(w.parsed.Route) == 0 || len(w.config.Domains) == 0) && findServe(w.parsed, w.nameFarm()) != nil {
-		return &config.Route{Route: route.Route{Farm: w.nameFarm()}}
+		return &config.Route{Farm: w.nameFarm()}
 	}
 	fits := func(r *config.Route) bool {
 		return r != nil && w.hasOrigin(r.Farm) && (!w.opt.HasFarm || w.opt.Farm == r.Farm)

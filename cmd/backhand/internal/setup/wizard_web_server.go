@@ -65,7 +65,7 @@ func findHiddenServer(ctx context.Context, origin *url.URL) (*originEdit, error)
 	}
 	product, _, _ := strings.Cut(res.Header.Get("Server"), "/")
 	if name := map[string]string{"nginx": "nginx", "Apache": "apache2"}[product]; name != "" {
-		return &originEdit{serverEdit: serverEdit{serverName: name, server: webServers[name]}}, errHiddenServer
+		return &originEdit{serverName: name, server: webServers[name]}, errHiddenServer
 	}
 	return nil, nil
 }

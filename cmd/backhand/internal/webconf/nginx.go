@@ -120,7 +120,7 @@ func (p *nginxParser) parseBlock(parent *Directive, depth int) (children []*Dire
 
 // parseDirective parses the directive whose name is next.
 func (p *nginxParser) parseDirective(depth int) (d *Directive, err error) {
-	d = &Directive{Span: Span{Begin: p.offset}, Line: p.line}
+	d = &Directive{Begin: p.offset, Line: p.line}
 	for next := p.peek(); next != ";" && next != "{"; next = p.peek() {
 		if next == "" || next == "}" {
 			return nil, syntaxErrorf(d.Line, "missing ; at the end of %.40q", d.Name())

@@ -94,8 +94,7 @@ func (u *uploader) send() (total int) {
 // receive waits for one round trip, processes the server's frames, and reports whether there were
 // any.
 func (u *uploader) receive() (got bool) {
-	time.Sleep(u.roundTrip)
-	synctest.Wait()
+	synctest.Sleep(u.roundTrip)
 	u.wire.mu.Lock()
 	defer u.wire.mu.Unlock()
 	for ; u.wire.out.Len() > 0; got = true {

@@ -29,7 +29,7 @@ var anyTableSize = rapid.SampledFrom([]uint32{4096, 4096, 4096, 0, 100, 2000, 65
 
 func TestHPACKEncodeAgainstXNet(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		ours, theirs := hpackEncoder{dynamicTable: dynamicTable{maxSize: maxTableSize}}, hpack.NewDecoder(maxTableSize, nil)
+		ours, theirs := hpackEncoder{maxSize: maxTableSize}, hpack.NewDecoder(maxTableSize, nil)
 		for range 8 {
 			if rapid.Bool().Draw(t, "emptied") {
 				ours.setMaxTableSize(0)
@@ -76,7 +76,7 @@ func TestHPACKDecodeAgainstXNet(t *testing.T) {
 }
 
 func TestRepeatedHeaderEncodesToOneByte(t *testing.T) {
-	e := hpackEncoder{dynamicTable: dynamicTable{maxSize: maxTableSize}}
+	e := hpackEncoder{maxSize: maxTableSize}
 	name, value := []byte("Content-Security-Policy"), []byte(strings.Repeat("default-src 'self'; ", 100))
 	e.appendHeader(nil, name, value)
 	if b := e.appendHeader(nil, name, value); len(b) != 1 {

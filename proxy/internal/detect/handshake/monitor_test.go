@@ -71,7 +71,7 @@ func TestOutages(t *testing.T) {
 		"for hours":       func(s *testSite) { s.renew(); s.visit(strangers, 7200, rejected) },
 		"made-up names": func(s *testSite) {
 			for i := range 4 * maxSites {
-				s.Record(Result{Site: Site{Name: fmt.Sprint("n", i, ".a.test")}, Certificate: s.cert}, s.now)
+				s.Record(Result{Name: fmt.Sprint("n", i, ".a.test"), Certificate: s.cert}, s.now)
 			}
 			breakSite(s)
 		},

@@ -72,7 +72,7 @@ func TestRequestWithoutBrowserHeadersIsNoVisitorBesideBrowsers(t *testing.T) {
 	for i := range 50 {
 		crawler.Network = classify.NetworkOf(netip.AddrFrom4([4]byte{10, byte(i)}))
 		tracker.Record(now, "web", Request{Source: crawler, Wait: 5 * time.Second})
-		tracker.Record(now, "web", Request{Source: Source{Kind: Kind{IsNavigation: true}}, Served: true})
+		tracker.Record(now, "web", Request{Kind: Kind{IsNavigation: true}, Served: true})
 	}
 	if !tracker.Summarize(now, "web").IsCrawler(crawler, true) {
 		t.Error("the crawler's timeouts count as a visitor's")

@@ -36,19 +36,19 @@ var (
 	// discard their history when fewer than 128 bytes are flushed, which streams often do.
 	gzipPool, gzipStreamPool = newGzipPool(5), newGzipPool(7)
 
-	zstdPool = &encoderPool{size: 2 << 20, Pool: sync.Pool{New: func() any {
+	zstdPool = &encoderPool{size: 2 << 20, New: func() any {
 		e, _ := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedFastest),
 			zstd.WithWindowSize(zstdWindow), zstd.WithLowerEncoderMem(true), zstd.WithEncoderCRC(false),
 			zstd.WithAllLitEntropyCompression(true))
 		return e
-	}}}
+	}}
 )
 
 func newGzipPool(level int) *encoderPool {
-	return &encoderPool{size: 1152 << 10, Pool: sync.Pool{New: func() any {
+	return &encoderPool{size: 1152 << 10, New: func() any {
 		e, _ := flate.NewWriter(nil, level)
 		return e
-	}}}
+	}}
 }
 
 // choosePool returns the encoders for a body of the given length, which is -1 if unknown.

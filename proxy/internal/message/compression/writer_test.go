@@ -147,8 +147,7 @@ func TestLongResponsesLeaveEncodersForOthers(t *testing.T) {
 			t.Errorf("%d long bodies, %d streams and %d short bodies got an encoder", long, streams, short)
 		}
 		refusals := share.Refusals()
-		time.Sleep(leaseTime)
-		synctest.Wait()
+		synctest.Sleep(leaseTime)
 		if share.Used() > share.Limit()/2 || share.Refusals() == refusals {
 			t.Errorf("long-lived responses hold %d bytes, with %d new refusals", share.Used(), share.Refusals()-refusals)
 		}
@@ -166,8 +165,7 @@ func TestOlderResponseGivesWay(t *testing.T) {
 		if share.Used() != 2*zstdPool.size {
 			t.Fatal("a response lost its encoder without a shortage")
 		}
-		time.Sleep(time.Hour)
-		synctest.Wait()
+		synctest.Sleep(time.Hour)
 		if old.encoder != nil || recent.encoder == nil {
 			t.Error("the wrong response has the encoder")
 		}

@@ -62,7 +62,7 @@ func measureRewrites(t *testing.T, n int, target, guard string) (w rewriteWork) 
 		case "rate":
 			r.Rate = route.Rate{Requests: 1, Per: time.Second}
 		case "below":
-			list = append(list, route.Route{Path: r.Path + "/admin", Rules: route.Rules{Allow: office}})
+			list = append(list, route.Route{Path: r.Path + "/admin", Allow: office})
 		}
 		list = append(list, r)
 	}
@@ -130,8 +130,8 @@ func TestEqualRulesOfOneDestinationGiveNoWarning(t *testing.T) {
 func TestRulesOfADestinationAllocateNothing(t *testing.T) {
 	chain := emptyChain(t)
 	s := tableWith(t,
-		route.Route{Farm: "web", Chain: chain, Rules: route.Rules{Deny: networks("192.0.2.1/32")}},
-		route.Route{Path: "/admin", Farm: "web", Chain: chain, To: "/backoffice", Rules: route.Rules{Allow: networks("10.0.0.0/8")}},
+		route.Route{Farm: "web", Chain: chain, Deny: networks("192.0.2.1/32")},
+		route.Route{Path: "/admin", Farm: "web", Chain: chain, To: "/backoffice", Allow: networks("10.0.0.0/8")},
 		route.Route{Path: "/en", Farm: "web", Chain: chain, To: "/"})
 	a := Arrival{table: s, search: routeSearch{host: "example.com"}, target: urlpath.Parse("/a/b")}
 	a.routing, a.access = s.Routes.find(nil, a.search, "/en/a/b", 0).Split()

@@ -28,8 +28,8 @@ func drawRoutes(t *rapid.T, chain *candidacy.Chain) (list []route.Route) {
 			When: oneOf("when", "", "", "", "", `cookie("canary") == "1"`, `cookie("canary") != "1"`,
 				`method == "POST"`, `path matches "^/(a|ä b)/.*php$"`, `lower(path) == "/a/b"`,
 				`!(path endsWith ".php") && host startsWith "x"`, `client in ["192.0.2.0/24"] || scheme == "https"`),
-			Listen: rapid.SampledFrom([][]uint16{nil, nil, nil, {80}, {443}}).Draw(t, "listen"),
-			Rules:  route.Rules{NoInherit: rapid.IntRange(0, 5).Draw(t, "inherit") == 5},
+			Listen:    rapid.SampledFrom([][]uint16{nil, nil, nil, {80}, {443}}).Draw(t, "listen"),
+			NoInherit: rapid.IntRange(0, 5).Draw(t, "inherit") == 5,
 		}
 		switch action := oneOf("action", "web", "web", "api", "rules", "rules", "403", "204", "503"); action {
 		case "web", "api":

@@ -44,7 +44,7 @@ func TestEveryRouteThatAdmitsARequestIsReachable(t *testing.T) {
 
 func TestRedirectToHTTPSDoesNotAvoidARuleOfThatPort(t *testing.T) {
 	web := route.Route{Farm: "web", Chain: emptyChain(t)}
-	closed := route.Route{Listen: []uint16{443}, Rules: route.Rules{Users: "/users"}}
+	closed := route.Route{Listen: []uint16{443}, Users: "/users"}
 	for _, tc := range []struct {
 		plain                           route.Route
 		toHTTPS, trustsProxies, reached bool

@@ -18,7 +18,7 @@ func TestEveryRuleSettingHasAKind(t *testing.T) {
 	var responses route.ResponseRules
 	rules := route.Rules{}
 	check := func(name string) {
-		r := &Route{Route: route.Route{Rules: rules}}
+		r := &Route{Rules: rules}
 		switch { // these settings only modify another one
 		case name != "Rate" && strings.HasPrefix(name, "Rate"):
 			r.Rate = route.Rate{Requests: 1, Per: time.Second}
@@ -72,7 +72,7 @@ func setNonZero(v reflect.Value) {
 func TestNewKindIsAppliedAndAudited(t *testing.T) {
 	web, tickets := route.Route{Farm: "web", Chain: emptyChain(t)}, route.Route{Name: "tickets", Path: "/a"}
 	unrelated := func() uint16 {
-		return tableWith(t, web, route.Route{Path: "/b", Rules: route.Rules{ClientCert: true}}).AccessDigests()["web"]
+		return tableWith(t, web, route.Route{Path: "/b", ClientCert: true}).AccessDigests()["web"]
 	}
 	before, kinds := unrelated(), ruleKinds
 	t.Cleanup(func() { ruleKinds = kinds })

@@ -8,7 +8,6 @@ import (
 	"backhand/proxy/internal/message/urlpath"
 	"backhand/proxy/internal/routing/filter"
 	"backhand/proxy/internal/routing/when"
-	"backhand/proxy/route"
 )
 
 // Config holds the settings of a site that determine where a request goes.
@@ -45,7 +44,7 @@ func NewTable(c Config) *Table {
 	t := &Table{Config: c}
 	if c.HasOrigin {
 		t.originRoute = &Route{
-			Route: route.Route{Farm: c.OriginFarm}, farms: []string{c.OriginFarm}, index: -1,
+			Farm: c.OriginFarm, farms: []string{c.OriginFarm}, index: -1,
 			hostNames: []string{""}, isTerminal: true, rules: make([]*filter.Rule, len(ruleKinds)),
 		}
 	}

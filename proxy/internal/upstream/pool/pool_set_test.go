@@ -76,8 +76,7 @@ func TestUnusedPoolIsRemoved(t *testing.T) {
 				t.Fatal("a pool in constant use was removed")
 			}
 		}
-		time.Sleep(2*UnusedPoolTTL + time.Second)
-		synctest.Wait()
+		synctest.Sleep(2*UnusedPoolTTL + time.Second)
 		if s := l.ps.Stats(); len(s) != 0 {
 			t.Errorf("%v is left", s)
 		}
