@@ -317,9 +317,11 @@ func (l *limiter) judgeRaising(now time.Duration, working, queued int) {
 	}
 }
 
-// holdPeriodAfter returns how long a limit holds. One far above the capacity is suspect.
+// holdPeriodAfter returns how long a limit holds. One far above the capacity is suspect. So is one
+// that began before the normal load was known, because a stall then looks like an overload, and
+// its end like the effect of the limit.
 func (l *limiter) holdPeriodAfter(e effect, limit int) time.Duration {
-	if e == noGain && l.isNearCapacity(limit) {
+	if e == noGain && l.isNearCapacity(limit) && l.reason != reasonEarlySlow {
 		return holdPeriod
 	}
 	return shortHoldPeriod

@@ -513,6 +513,26 @@ func TestShortBacklogDoesNotDelayCacheHits(t *testing.T) {
 	})
 }
 
+// An origin that only waits for others stalls just after the agent has started, and recovers while
+// the first limit is tried.
+func TestStallAtTheStartLeavesNoLongLimit(t *testing.T) {
+	for _, stallEnd := range []float64{3, 4, 5, 6, 7, 8} {
+		s := newModelSite(0)
+		s.cores, s.pageTime, s.paths, s.options.Slots = 2, 0.3, 1, 2
+		s.startAgent()
+		visitors := s.arrive(modelClients{load: 2, patience: 60, serve: func(done func()) {
+			seconds := s.pageTime
+			if s.now > 0.5 && s.now < stallEnd {
+				seconds *= 8
+			}
+			s.after(seconds, done)
+		}})
+		s.runFor(stallEnd + 25)
+		s.measure(10, visitors)
+		wantAtMost(t, fmt.Sprintf("longest wait after a stall of %v s", stallEnd), visitors.maxQueued, 0)
+	}
+}
+
 // The origin only waits for its database, so any time in the queue is lost.
 //
 //ci:slow
