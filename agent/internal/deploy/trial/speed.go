@@ -19,7 +19,7 @@ import (
 //
 //   - The hosts with the old release show how much slower everything has become meanwhile.
 //   - A host that gets more requests than before is allowed the delay of its queue.
-//   - On a host that lacks CPUs, a page must also take more of them.
+//   - On a host that lacks CPUs or workers, a page must also take more of their time.
 //   - The first third of the pages warms the caches, and the rest must not be getting quicker.
 //   - Where a cache may have held the pages, only repeated URLs count.
 const (
@@ -139,7 +139,7 @@ func CompareSpeed(r kinds.Recording, res Resources, now time.Time) (s Speed) {
 	if len(slow) == 0 && len(suspects) > 0 && pool.IsClearlySlower(poolBefore) {
 		slow, s.IsSuspect = suspects, true
 	}
-	sharing := countPagesPerCPU(warm, res, now)
+	sharing := countPagesPerPlace(warm, res, now)
 	slow = slices.DeleteFunc(slow, func(k *kindTimes) bool { return !k.counted().SeemsSlower(k.before.Slowed(sharing)) })
 	if len(slow) > 0 && !isWarmingUp(r, warm) {
 		s.Slowness, s.Shortage = describeSlowness(slow), findShortage(r, slow, res)
@@ -227,17 +227,21 @@ func explainByLoad(r kinds.Recording, warm []kinds.Sample, capacity float64, now
 	return max(spread, (1-usualWork/capacity)/idleShare)
 }
 
-// countPagesPerCPU returns how many pages have shared each CPU of a host that lacks CPUs, and
-// otherwise 1. Such a host can keep the backlog from its cold start, which delays every page.
-func countPagesPerCPU(warm []kinds.Sample, res Resources, now time.Time) float64 {
-	if !res.lacksCPUs() {
+// countPagesPerPlace returns how many pages have shared each CPU of a host that lacks CPUs, or each
+// worker if their number is known, and at least 1. A full host can keep the backlog from its cold
+// start, which delays every page.
+func countPagesPerPlace(warm []kinds.Sample, res Resources, now time.Time) float64 {
+	places := res.Capacity
+	if res.lacksCPUs() {
+		places = res.CPUs
+	} else if !res.IsCapacityKnown {
 		return 1
 	}
 	var seconds float64
 	for _, s := range warm {
 		seconds += s.Seconds
 	}
-	return max(seconds/max(now.Sub(warm[0].At).Seconds(), 1)/max(res.CPUs, 1), 1)
+	return max(seconds/max(now.Sub(warm[0].At).Seconds(), 1)/max(places, 1), 1)
 }
 
 // measureSpread returns how many times as long a typical page takes as a quick one of its kind, in

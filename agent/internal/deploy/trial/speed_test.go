@@ -120,6 +120,8 @@ func TestSpeed(t *testing.T) {
 		{name: "a queue in the middle of the trial", own: func(p timedPage) float64 { return 3 * byIf(2.5, isMidway)(p) }, rate: 4, want: "slow"},
 		{name: "five workers share a CPU", own: by(5), others: by(1), rate: 6, resources: fullCPU, want: "good"},
 		{name: "they share it with three times the work", own: by(15), others: by(1), rate: 2, resources: fullCPU, want: "slow"},
+		{name: "a crawler keeps a queue at the workers", own: by(3), others: by(1), rate: 25, resources: workers, want: "good"},
+		{name: "they have three times the work", own: by(9), others: by(1), rate: 25, rateFactor: 1.0 / 3, resources: workers, want: "bad"},
 		{name: "enough workers", own: by(3), others: by(1), rate: 7, resources: workers, want: "slow"},
 		{name: "too few workers", own: by(4), others: by(1), rate: 14, rateFactor: 0.4, resources: workers, want: "bad"},
 		{name: "unknown workers", own: by(4), others: by(1), rate: 14, rateFactor: 0.4, resources: Resources{Capacity: 4, FarmCapacity: 12}, want: "slow"},
