@@ -116,6 +116,7 @@ func (s *bannerSite) countVisits(period time.Duration, hangs bool) (good, bad in
 		case time.Since(v.began) > period:
 		case v.ok:
 			good++
+		case !v.ended.IsZero() && time.Since(v.ended) < time.Second: // after the banner's last sample
 		case !v.ended.IsZero(), hangs && time.Since(v.began) > time.Second:
 			bad++
 		}

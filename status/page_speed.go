@@ -125,6 +125,12 @@ func (s *pageSpeed) judge(t node.PageTally, rule slownessRule, now time.Time) {
 	}
 }
 
+// isRecovering reports whether only timely pages have come lately, and enough to end a spell soon.
+func (s *pageSpeed) isRecovering(now time.Time) bool {
+	const minTime = 2 * time.Second
+	return s.recovery.sum >= minTimelyLead/2.0 && now.Sub(s.slowAt) >= minTime
+}
+
 // reset forgets an onset or a spell.
 func (s *pageSpeed) reset() {
 	*s = pageSpeed{comparedAt: s.comparedAt, timelyAt: s.timelyAt, usual: s.usual}

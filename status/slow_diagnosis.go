@@ -40,6 +40,7 @@ type slowEvidence struct {
 	longRate   float64   // see farmHistory
 	timelyAt   time.Time // when pages were last as quick as usual
 	usualCosts history.Costs
+	hasHung    bool
 
 	// Sums over the spell:
 	seconds, requests, busy float64
@@ -67,6 +68,7 @@ func (cs *clusterStatus) newSlowEvidence(f *farmStatus, p *farmSpeed, since time
 	if f.history != nil {
 		e.longRate = f.history.longRate
 	}
+	e.hasHung = slices.ContainsFunc(cs.history.causes, func(c trackedCause) bool { return c.causeKey == causeKey{causeHangingFarm, f.name} })
 	for _, s := range append(slices.Collect(maps.Values(p.speeds)), &p.minority) {
 		if s.isSlow && s.timelyAt.After(e.timelyAt) {
 			e.timelyAt = s.timelyAt
@@ -75,11 +77,19 @@ func (cs *clusterStatus) newSlowEvidence(f *farmStatus, p *farmSpeed, since time
 	return e
 }
 
+// mayBeBacklog reports whether the spell may be no more than the end of a hang, whose requests all
+// finish at once.
+func (e *slowEvidence) mayBeBacklog() bool { return e.hasHung && e.seconds < minLeadTime.Seconds() }
+
 // add adds a sample.
 func (e *slowEvidence) add(cs *clusterStatus, f *farmStatus, p *farmSpeed, seconds float64) {
 	e.seconds += seconds
 	e.costs.AddAll(sumCosts([]*history.Record{{Costs: cs.costs}}, time.Time{}, f.name))
-	e.requests += seconds * max(f.traffic.Requests, f.arrivalRate()) // they end no faster than the hosts work
+	rate := max(f.traffic.Requests, f.arrivalRate()) // they end no faster than the hosts work
+	if e.mayBeBacklog() {
+		rate = min(rate, float64(e.usual.requests))
+	}
+	e.requests += seconds * rate
 	e.busy += seconds * *cmp.Or(f.utilization, new(1.0))
 	for _, r := range cs.info.Releases {
 		// On a quiet site, the first visit may come much later.

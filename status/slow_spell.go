@@ -51,6 +51,7 @@ type slowSpell struct {
 	pages        node.PageTally // of the sites or, if those are not slow, of the members
 	isOfMinority bool
 	isUrgent     bool
+	isRecovering bool // its latest pages are quick, but have not been for long enough to end it
 
 	evidence slowEvidence
 
@@ -121,6 +122,7 @@ func (p *farmSpeed) fade(elapsed time.Duration) {
 // members that balancing avoids for their other work, because they get next to no requests.
 func (p *farmSpeed) findSlow(f *farmStatus, at time.Time) (now slowSpell) {
 	var ofMembers node.PageTally
+	now.isRecovering = true
 	for source, s := range p.speeds {
 		if !s.isSlow {
 			continue
@@ -136,6 +138,7 @@ func (p *farmSpeed) findSlow(f *farmStatus, at time.Time) (now slowSpell) {
 			s.reset()
 			continue
 		}
+		now.isRecovering = now.isRecovering && s.isRecovering(at)
 		if now.since.IsZero() || s.onset.first.Before(now.since) {
 			now.since = s.onset.first
 		}
@@ -153,6 +156,11 @@ func (p *farmSpeed) findSlow(f *farmStatus, at time.Time) (now slowSpell) {
 	return now
 }
 
+// isDownWithErrors reports whether the farm's pages fail without a wait.
+func (f *farmStatus) isDownWithErrors() bool {
+	return f.failsEverything() && f.pages.Reason != reasonTimeout && f.traffic.Hanging == 0
+}
+
 // findMember returns the member with a printable name, or nil.
 func (f *farmStatus) findMember(name string) *memberStatus {
 	if i := slices.IndexFunc(f.members, func(m *memberStatus) bool { return human.Printable(m.member.Name) == name }); i >= 0 {
@@ -165,6 +173,12 @@ func (p *farmSpeed) updateSpell(cs *clusterStatus, f *farmStatus, elapsed time.D
 	maps.DeleteFunc(p.speeds, func(_ node.PageSource, s *pageSpeed) bool { return cs.now.Sub(s.comparedAt) > speedMemory })
 	p.minority.addToMinority(p.sample, cs.now)
 	p.sample = node.PageTally{}
+	if f.isDownWithErrors() { // failed pages have no times, so nothing else would end the spell
+		p.minority.reset()
+		for _, s := range p.speeds {
+			s.reset()
+		}
+	}
 	now, events := p.findSlow(f, cs.now), &cs.history.events
 	if now.pages.Slow == 0 {
 		if s := p.spell; s != nil && s.event != nil {
@@ -181,7 +195,7 @@ func (p *farmSpeed) updateSpell(cs *clusterStatus, f *farmStatus, elapsed time.D
 	if now.until.After(s.until) { // a site with few pages may be the last to recover
 		s.until = now.until
 	}
-	s.members = now.members
+	s.members, s.isRecovering = now.members, now.isRecovering
 	s.sites = slices.Compact(slices.Sorted(slices.Values(append(s.sites, now.sites...))))
 	if now.pages.Slow >= s.pages.Slow {
 		s.pages, s.isOfMinority = now.pages, now.isOfMinority
@@ -237,6 +251,12 @@ func (s *slowSpell) describe(f *farmStatus) string {
 	took, usual := s.pages.SlowTime()
 	text := s.namePages() + " of " + s.label(f) + " took " + FormatLatency(took.Seconds()) + " instead of " + FormatLatency(usual.Seconds())
 	return text + s.evidence.describe()
+}
+
+// isCurrent reports whether pages are slow now, as far as is known. A spell that has caused a
+// message stays so until it ends.
+func (s *slowSpell) isCurrent() bool {
+	return s.isUrgent || (!s.isRecovering && !s.evidence.mayBeBacklog())
 }
 
 // slowCause returns the cause for a farm in a slow spell.

@@ -438,7 +438,7 @@ func (cs *clusterStatus) farmCauses(f *farmStatus) (all []trackedCause) {
 		all = append(all, warning(causeNearCapacity, name+" is near capacity", name+" was recently near capacity",
 			FormatPercent(*f.utilization)+" busy"))
 	}
-	if f.spell != nil {
+	if f.spell != nil && f.spell.isCurrent() {
 		all = append(all, f.slowCause())
 	}
 	return all
