@@ -1,6 +1,7 @@
 package admit
 
 import (
+	"cmp"
 	"math"
 	"time"
 
@@ -92,6 +93,23 @@ func (m *Meter) recordPageBesidePolls(r *Metered, result node.Result) {
 	isClear := isLate || r.typical.variance <= maxError*maxError*period.slowdowns.count
 	if age := m.updatedAt - p.steppedAt; age >= maxGateStep || (age >= minGateStep && isClear) {
 		m.stepGates(period.slowdowns.mean())
+	}
+}
+
+// recordCallAtGate records a request that has waited, and was too short for a poll. On a site
+// without pages, such as an API, the times of these requests must show how many the origin can take.
+func (m *Meter) recordCallAtGate(g *pollGate, r *Metered) {
+	p, took := &m.polls, m.updatedAt-r.startedAt
+	if r.startedAt < p.steppedAt || took <= 0 {
+		return
+	}
+	g.calls.add(math.Log(took.Seconds()), 1)
+	age := m.updatedAt - p.steppedAt
+	lacksPages := p.unanswered < 2 && (age >= maxGateStep || (age >= minGateStep && p.period.slowdowns.count == 0))
+	if lacksPages && g.calls.count >= float64(max(minMeanSamples, g.open)) {
+		seconds := math.Exp(g.calls.mean())
+		g.quickest = min(cmp.Or(g.quickest, seconds), seconds)
+		m.stepGates(math.Log(seconds / g.quickest))
 	}
 }
 
@@ -247,7 +265,7 @@ func (m *Meter) stepGates(slowdown float64) {
 			g.abandoned = 0
 		}
 		m.admitAtGate(g)
-		g.lastOpen = g.open
+		g.lastOpen, g.calls = g.open, moments{}
 	}
 	p.steppedAt, p.period = m.updatedAt, gatePeriod{}
 }
@@ -279,7 +297,7 @@ func (m *Meter) openGates() {
 	p.isClosed, p.baseline = false, 0
 	for i := range p.gates {
 		g := &p.gates[i]
-		g.isWork, g.isSuspect, g.abandoned = false, false, 0
+		g.isWork, g.isSuspect, g.abandoned, g.quickest = false, false, 0, 0
 		m.admitAtGate(g)
 	}
 }

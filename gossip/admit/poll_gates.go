@@ -31,6 +31,9 @@ type pollGate struct {
 	isWork    bool    // its requests have slowed the pages, since the gates closed
 	isSuspect bool    // visitors must wait too, until the gates open
 
+	calls    moments // the times, as logarithms, of this period's requests that were too short for polls
+	quickest float64 // their lowest mean of a period in seconds, since the gates closed
+
 	grewAt time.Duration // when the first of the requests that may be work arrived
 	queue  *FairQueue[waiter]
 }
@@ -185,6 +188,7 @@ func (m *Meter) leaveGate(r *Metered, result node.Result) bool {
 	}
 	if r.entry != nil && result == node.Completed && m.updatedAt-r.startedAt < minPollTime {
 		m.polls.workedAt = m.updatedAt
+		m.recordCallAtGate(g, r)
 	}
 	if result == node.GaveUp && m.polls.isClosed {
 		g.abandoned++

@@ -300,3 +300,34 @@ func TestWaitForOrphansEnds(t *testing.T) {
 		}
 	}
 }
+
+// An API has only had very quick calls, so the first ones of a busy new path close the gates. No
+// pages come that could widen them.
+func TestGateWidensWithoutPages(t *testing.T) {
+	start := func(seed uint64) (*modelSite, *modelClients) {
+		s := newModelSite(seed)
+		s.cores, s.workers, s.pageTime, s.options.Slots = 2, 100, 0.25, 2
+		s.startAgent()
+		quick := s.arrive(modelClients{load: 1, path: 7, serve: func(done func()) { s.after(0.001, done) }})
+		s.runFor(5)
+		quick.load = 0
+		s.runFor(1)
+		s.meter.closeGates()
+		c := s.arrive(modelClients{load: 6, path: 8})
+		for range 8 {
+			c.request(func() {})
+		}
+		return s, c
+	}
+	for seed := range uint64(8) {
+		s, calls := start(seed)
+		calls.serve = func(done func()) { s.after(s.drawTime(), done) }
+		s.runFor(30)
+		s.measure(30, calls)
+		wantAtMost(t, "failed share of calls that only wait", calls.failedShare(), 0)
+
+		s, calls = start(seed)
+		s.measure(120, calls)
+		wantAtMost(t, "most requests at an origin with two cores", float64(s.peak), 48)
+	}
+}
