@@ -152,9 +152,13 @@ func (f *farmStatus) isBusy(now time.Time) bool {
 		now.Sub(p.failedAt) <= errorGap {
 		return false
 	}
-	return !slices.ContainsFunc(f.members, func(m *memberStatus) bool {
-		isWorking := m.history != nil && now.Sub(m.history.completedAt) <= p.lastWait+rateWindow
-		return m.state() != Up && m.state() != Draining && !(m.state() == Down && m.member.Health(now).NoAnswer && isWorking)
+	isWorking := func(m *memberStatus) bool {
+		return m.history != nil && now.Sub(m.history.completedAt) <= p.lastWait+rateWindow
+	}
+	// Clients that give up in a hang have long waits too, but their members complete nothing.
+	mayWork := func(m *memberStatus) bool { return m.member.Service == nil || isWorking(m) }
+	return slices.ContainsFunc(f.members, mayWork) && !slices.ContainsFunc(f.members, func(m *memberStatus) bool {
+		return m.state() != Up && m.state() != Draining && !(m.state() == Down && m.member.Health(now).NoAnswer && isWorking(m))
 	})
 }
 
