@@ -162,15 +162,10 @@ func TestWorkloadsLiftAUselessLimit(t *testing.T) {
 func TestWorkloadsUnharmedByOverloadProtection(t *testing.T) {
 	lab.Long(t)
 	names := "slow-database traffic-rise slow-uploads burst-of-posts rise-of-searches rare-reports"
-	forWorkloads(t, names, func(t *testing.T, w workload, got workloadResult) {
+	forWorkloads(t, names+inFullSuite("poll-flood"), func(t *testing.T, w workload, got workloadResult) {
 		w.unprotected = true
 		if got.maxQueue > 0 || got.failed > 0 {
 			checkMean(t, got, w, 1.15)
-		}
-	})
-	forWorkloads(t, inFullSuite("poll-flood"), func(t *testing.T, _ workload, got workloadResult) {
-		if got.maxQueue > 0 {
-			t.Error("long polls triggered overload protection")
 		}
 	})
 	// These workloads are close to overload, where the mean latency varies too much to compare

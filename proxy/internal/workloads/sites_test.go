@@ -39,7 +39,7 @@ func selectSites(t *testing.T, longCount uint64) (first, last uint64) {
 //
 //ci:slow
 func TestWorkloadGeneratedSites(t *testing.T) {
-	first, last := selectSites(t, 36)
+	first, last := selectSites(t, 200)
 	compareSites(t, first, last, 2, generateSite, siteChecks{})
 }
 
