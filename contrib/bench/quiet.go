@@ -188,7 +188,7 @@ func sendQuietRequest(host *server) error {
 	client := http.Client{Timeout: readyTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
 	res, err := client.Get(fmt.Sprint("http://", host.addr, []string{quietPagePath, "/1k"}[rand.N(2)]))
 	if err != nil {
-		return err
+		return fmt.Errorf("%s: %w", host.name, err)
 	}
 	defer res.Body.Close()
 	if res.StatusCode != http.StatusOK {
