@@ -30,7 +30,8 @@ func (cs *clusterStatus) isRestarting(f *farmStatus) bool {
 }
 
 // setAlert decides whether a farm's cause needs an operator. High utilization and errors without a
-// [PageProblem] do not, but a crowd in a queue and an urgent slow spell do.
+// [PageProblem] do not, but a crowd in a queue, visitors who give up in one and an urgent slow
+// spell do.
 func (cs *clusterStatus) setAlert(f *farmStatus, c *trackedCause) {
 	p := cmp.Or(f.history, new(farmHistory))
 	overload := cs.findOverload(f)
@@ -68,6 +69,8 @@ func (cs *clusterStatus) setAlert(f *farmStatus, c *trackedCause) {
 			if !c.AlertSince.IsZero() && end.After(c.AlertSince) { // it was part of an overload
 				c.AlertSince = end
 			}
+		case c.kind == causeHangingFarm && overload != nil: // its pages fail only in short waves
+			c.Alert = AlertFarm
 		}
 	}
 	if f.pages != nil && (c.Alert == AlertOutage || c.Alert == AlertFarm) {
