@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 	"unicode"
 	"unicode/utf8"
 
@@ -125,6 +126,9 @@ func (cs *clusterStatus) findOutages(causes []trackedCause) (all []*outage) {
 	return all
 }
 
+// outageDoubt is the longest time for which members that seem to serve outweigh an outage.
+const outageDoubt = 5 * time.Second
+
 // isDown reports whether most visitors of the farm get no page from it, for another reason than
 // their number.
 func (cs *clusterStatus) isDown(f *farmStatus) bool {
@@ -133,7 +137,9 @@ func (cs *clusterStatus) isDown(f *farmStatus) bool {
 	if f.diagnosis.code == diagnosisHost && f.availableMembers > 0 { // a failing host may not know yet that others serve
 		return false
 	}
-	return !cs.followsOverload(f) && (f.hasOutage() || f.failsEverything() || lacksMembers)
+	// The first host whose own requests fail takes that for an outage, until the others have checked.
+	hasOutage := f.hasOutage() && (cs.now.Sub(f.pages.Since) >= outageDoubt || f.sortMembers().serving == 0)
+	return !cs.followsOverload(f) && (hasOutage || f.failsEverything() || lacksMembers)
 }
 
 // describeOutage gives the causes of an outage one headline, and those of several farms one
