@@ -3,6 +3,7 @@ package admit
 import (
 	"cmp"
 	"math"
+	"slices"
 	"time"
 
 	"backhand/gossip/node"
@@ -135,6 +136,9 @@ func (m *Meter) closeGates() {
 	if m.options.Protect {
 		p.findSuspect()
 	}
+	if p.isClosed && p.gates[p.turn].trial > 0 { // that trial has failed
+		p.passTurn(p.turn + 1)
+	}
 	p.isClosed, p.lateAt = m.options.Protect, m.updatedAt
 	for i := range p.gates {
 		p.gates[i].trial = 0
@@ -182,6 +186,11 @@ func (p *pollGates) mayWork() (all, most float64) {
 	return all, most
 }
 
+// hasOpenWork reports whether a path that is known to be work had requests open in this period.
+func (p *pollGates) hasOpenWork() bool {
+	return slices.ContainsFunc(p.gates[:], func(g pollGate) bool { return g.isWork && g.mayWork() > 0 })
+}
+
 // ownSlowdown follows the slowdown, as a logarithm, that the origin has without the gates' requests,
 // as when its database is slow. It rises only while too few of them are open to be the cause.
 func (p *pollGates) ownSlowdown(slowdown, slots float64) float64 {
@@ -212,6 +221,7 @@ func (m *Meter) judgeGate(g *pollGate, factor float64, isLargest bool) (hasPasse
 	case !p.isClosed || factor <= halfway:
 	case g.isWork && (isLargest || g == &p.gates[p.turn]):
 		g.idle /= 2
+	case g.idle > maxWorkFactor*others && p.hasOpenWork(): // polls have grown beside a crawler
 	case isLargest && factor > clearSlowdown && n > max(others, g.idle):
 		g.isWork = true
 	}

@@ -233,6 +233,20 @@ func TestPollsTryBeforeWork(t *testing.T) {
 	l.wantQueued(t, "with only the crawler at its gate", 49)
 }
 
+// A stall closes the gates before the period ends, which must not hide that a trial has failed.
+func TestStallPassesTheTurn(t *testing.T) {
+	l := newMeterLab()
+	l.closeGates()
+	l.start(labCrawl, 50)
+	l.start(labPoll, 50)
+	first := l.polls.turn
+	l.polls.gates[first].trial = 1
+	l.stall()
+	if l.polls.turn == first {
+		t.Error("the path keeps its turn")
+	}
+}
+
 // The page has passed the origin's queue before the requests of the trial reached it.
 func TestEarlierPageJudgesNoTrial(t *testing.T) {
 	l := newMeterLab()
