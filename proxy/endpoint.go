@@ -19,6 +19,7 @@ type endpoint struct {
 	worstWaitMillis atomic.Int32 // recent longest wait for response headers; 0: unknown
 	meanDuration    atomic.Int32 // of the whole request, in units of meanUnit; 0: unknown
 	lingering       atomic.Int32 // open requests that have been silent for lingerThreshold
+	ended           atomic.Int32 // successful requests, up to maxEnded
 	rejections      atomic.Int32 // recent redirects and 4xx, less the successes since
 
 	// In seconds since the handler was created:
@@ -87,7 +88,7 @@ func (x *exchange) endpoint() *endpoint {
 	}
 	e.key.Store(uint32(key >> 32))
 	for _, field := range [...]*atomic.Int32{
-		&e.worstWaitMillis, &e.meanDuration, &e.rejections, &e.workUntil, &e.streamUntil, &e.failingSince, &e.failedAt,
+		&e.worstWaitMillis, &e.meanDuration, &e.ended, &e.rejections, &e.workUntil, &e.streamUntil, &e.failingSince, &e.failedAt,
 	} {
 		field.Store(0)
 	}
@@ -137,9 +138,12 @@ const (
 func (e *endpoint) recordEnd(now int32, took time.Duration, flowed bool) {
 	mean := int32(min(took, time.Hour)/meanUnit) + 1
 	old := e.meanDuration.Load()
-	if old == 0 && e.isStream(now) { // the first of a crowd to end are not typical of it
+	isInstant := took < meanUnit && !flowed // work in an overload does not end so soon
+	if (old == 0 || isInstant) && e.isNewCrowd(now) {
 		old = int32(4 * maxWorkMean / meanUnit)
+		storeIfChanged(&e.workUntil, 0)
 	}
+	storeIfChanged(&e.ended, min(e.ended.Load()+1, maxEnded))
 	if old != 0 {
 		// The mean moves a sixteenth of the way, but at least one unit. Otherwise the division
 		// would drop all differences below 1.6 s.
@@ -153,6 +157,17 @@ func (e *endpoint) recordEnd(now int32, took time.Duration, flowed bool) {
 	if flowed || mean <= int32(maxWorkMean/meanUnit) {
 		storeIfChanged(&e.workUntil, now+kindTTLSeconds)
 	}
+}
+
+// maxEnded is the number of requests after which an endpoint is no longer new.
+const maxEnded = 4096
+
+// isNewCrowd reports whether many requests linger, and too few have ended to show how long they
+// take. The first to end are the quickest, such as the polls that find a message waiting.
+func (e *endpoint) isNewCrowd(now int32) bool {
+	const minTurnover = 4
+	ended := e.ended.Load()
+	return now < e.streamUntil.Load() && ended < maxEnded && ended <= minTurnover*e.lingering.Load()
 }
 
 // maxRejections limits endpoint.rejections, so that a few successes outweigh a scanner's visit.

@@ -26,3 +26,31 @@ func TestEndpointMeanFollowsSmallChanges(t *testing.T) {
 		}
 	}
 }
+
+// Calls that return at once must not hide the long polls of a new endpoint. A longer history keeps
+// the requests on a hung or overloaded server from passing for polls.
+func TestQuickCallsBesideALingeringCrowd(t *testing.T) {
+	const instant = 5 * time.Millisecond
+	for _, test := range []struct {
+		name             string
+		ended, lingering int32
+		took             time.Duration
+		isStream         bool
+	}{
+		{"new polls", 30, 60, instant, true},
+		{"an overload on a new endpoint", 30, 60, time.Second, false},
+		{"a hung member", 300, 60, instant, false},
+		{"a flood on a known endpoint", maxEnded, 5000, instant, false},
+	} {
+		var e endpoint
+		for range test.ended {
+			e.recordEnd(0, instant, false)
+		}
+		e.lingering.Store(test.lingering)
+		e.streamUntil.Store(kindTTLSeconds)
+		e.recordEnd(2, test.took, false)
+		if got := e.isStream(2); got != test.isStream {
+			t.Errorf("%s: isStream is %t", test.name, got)
+		}
+	}
+}
