@@ -196,8 +196,11 @@ func checkPeerLinks(b tab) {
 	front := s.AddNode("lb2")
 	front.Addr, front.TLS = netip.MustParseAddrPort(peer.Listener.Addr().String()), true
 	var isGone atomic.Bool
-	isBroken := func(http.ResponseWriter, *http.Request) bool { return isGone.Load() }
-	url := servePage(s, b.t, isBroken)
+	// Both servers need the same handler, because its lock guards s.
+	handler := newPageHandler(s, func(http.ResponseWriter, *http.Request) bool { return isGone.Load() })
+	plain := httptest.NewServer(handler)
+	defer plain.Close()
+	url := plain.URL + page.DefaultPrefix
 
 	b.open(1280, url+"?farm=wiki") // as through a tunnel
 	b.want(`$("#old").textContent.includes("www1 at 10.58.4.2:80") && !$('#old a[href*="10.58"]')`)
@@ -206,7 +209,7 @@ func checkPeerLinks(b tab) {
 	b.want(`$('#old a[href="http://10.58.4.2:' + location.port + '` + page.DefaultPrefix + `?farm=wiki"]')`)
 
 	// Over HTTPS, the page is on the clients' port, so the links use the addresses of the nodes.
-	secure := httptest.NewTLSServer(newPageHandler(s, isBroken))
+	secure := httptest.NewTLSServer(handler)
 	defer secure.Close()
 	b.open(1280, strings.Replace(secure.URL, "127.0.0.1", "lb.test", 1)+page.DefaultPrefix+"?farm=wiki")
 	b.want(`$('#old a[href="http://10.58.4.2:80` + page.DefaultPrefix + `?farm=wiki"]')`)
