@@ -233,7 +233,7 @@ func TestOverloadIsDetected(t *testing.T) {
 	} {
 		m := openMeter()
 		m.evidence.baselineSamples, m.evidence.idleCrowd = tc.baseline, tc.idleCrowd
-		for step := range 20 {
+		for step := range 30 {
 			admit(m, at(float64(step)/10), 1, tc.perStep)
 		}
 		if got := m.limiter.state; got != tc.want {

@@ -7,6 +7,8 @@
 //
 //   - Overload limit (overload.go, backlog_evidence.go, limiter.go, admission.go): doubles while
 //     that raises the throughput. TestLimitHoldsForHours.
+//   - Trial for a chat (chat_trial.go): adds half of the open requests until a release ends a call,
+//     and suspends only a limit that has not held. TestSlowChatWaitsBriefly, TestWorkIsNoChat.
 //   - Paths with their own workers (own_workers.go): one more place per quick response, and few
 //     beyond twice those in use. TestPathEarnsPlacesByKeepingItsSpeed.
 //   - Calls that only wait (idle_places.go): two more places than were open beside two timely

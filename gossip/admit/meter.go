@@ -55,6 +55,7 @@ type Meter struct {
 	// Overload protection.
 	evidence   backlogEvidence
 	limiter    limiter
+	chat       chatTrial
 	orphans    orphanRun
 	polls      pollGates
 	queue      *FairQueue[waiter] // nil until a request has waited

@@ -34,6 +34,7 @@ func (m *Meter) recordWork(r *Metered, result node.Result) {
 		m.recordOrphan(r, result)
 		if responded {
 			e.addCompletion(m.updatedAt)
+			m.chat.recordResponse(m.updatedAt, r)
 		}
 		abandoned := result == node.GaveUp && typical > 0 && !r.mayBePoll && took > max(minAbandonedTimes*typical, minClientTimeout.Seconds())
 		e.addEnd(m.updatedAt, abandoned, took)

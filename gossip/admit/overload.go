@@ -66,6 +66,7 @@ func (m *Meter) adjustLimit(dt float64) {
 		e.decay(0)
 		l.advance(dt, working)
 		l.review(now, working, m.queue.Len(), e.isCollapsed())
+		m.reviewChatTrial()
 		m.admitQueued()
 	case e.slots > 0 && working > normalConcurrency(slots):
 		e.advanceBacklog(dt, m.meanCost)
@@ -185,4 +186,5 @@ func (m *Meter) startLimit(limit int, reason limitReason) {
 	l.isSilent = false
 	l.lostRate = 0
 	m.evidence.slowdowns = moments{}
+	m.startChatTrial()
 }
