@@ -64,7 +64,10 @@ func (p *pollGates) awaitPage(now time.Duration, typical *pathTime, isAlone bool
 
 // recordPageBesidePolls records the end of such a request.
 func (m *Meter) recordPageBesidePolls(r *Metered, result node.Result) {
-	const maxError = 0.3 // the standard error of a period's slowdown
+	const (
+		maxError   = 0.3 // the standard error of a period's slowdown
+		fewSamples = 16  // of a typical time
+	)
 	p, took := &m.polls, m.updatedAt-r.startedAt
 	isLate := took > lateAfter(r.typical)
 	if !isLate {
@@ -83,6 +86,10 @@ func (m *Meter) recordPageBesidePolls(r *Metered, result node.Result) {
 	}
 	if p.isClosed && !isNewCrowd && slowdown > math.Log(clearSlowdown) {
 		p.findSuspect()
+	}
+	// The first responses of a path are its quickest, and no others count while a gate has a queue.
+	if r.typical.samples < fewSamples {
+		slowdown -= r.typical.uncertainty()
 	}
 	period := &p.period
 	period.slowdowns.add(slowdown, 1)

@@ -270,6 +270,24 @@ func TestGateOpensAtAnOriginThatStaysSlow(t *testing.T) {
 	l.wantQueued(t, "beside pages that are slow by themselves", 0)
 }
 
+// A few samples may be far from a page's usual time, and many are not.
+func TestGateOpensDespiteFewSamples(t *testing.T) {
+	for samples, isOpen := range map[float64]bool{minPathSamples: true, 30: false} {
+		l := newMeterLab()
+		page, _ := l.paths.find(&labPage)
+		l.start(labPoll, 3)
+		l.closeGates()
+		l.start(labPoll, 100)
+		page.samples, page.variance = samples, 0.2
+		for range 100 {
+			l.endAfter(200*time.Millisecond, node.Completed, l.start(labPage, 1))
+		}
+		if (l.polls.queued == 0) != isOpen {
+			t.Errorf("%v samples: %d polls wait beside pages that take twice as long", samples, l.polls.queued)
+		}
+	}
+}
+
 func TestTypicalTimesDoNotFollowAGate(t *testing.T) {
 	l := newMeterLab()
 	l.crawl(labCrawl)
