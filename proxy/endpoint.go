@@ -140,8 +140,7 @@ func (e *endpoint) recordEnd(now int32, took time.Duration, flowed bool) {
 	old := e.meanDuration.Load()
 	isInstant := took < meanUnit && !flowed // work in an overload does not end so soon
 	if (old == 0 || isInstant) && e.isNewCrowd(now) {
-		old = int32(4 * maxWorkMean / meanUnit)
-		storeIfChanged(&e.workUntil, 0)
+		old = e.assumeLongPolls()
 	}
 	storeIfChanged(&e.ended, min(e.ended.Load()+1, maxEnded))
 	if old != 0 {
@@ -157,6 +156,23 @@ func (e *endpoint) recordEnd(now int32, took time.Duration, flowed bool) {
 	if flowed || mean <= int32(maxWorkMean/meanUnit) {
 		storeIfChanged(&e.workUntil, now+kindTTLSeconds)
 	}
+}
+
+// recordFrontsStream adds a request that its front takes for a stream. If a new crowd has had only
+// instant calls here, the next one may be waiting at a gate, so the front's word counts for it.
+func (e *endpoint) recordFrontsStream(now int32) {
+	storeIfChanged(&e.streamUntil, now+kindTTLSeconds)
+	if e.meanDuration.Load() == 1 && e.isNewCrowd(now) {
+		e.assumeLongPolls()
+	}
+}
+
+// assumeLongPolls discards the durations so far, and returns the new meanDuration.
+func (e *endpoint) assumeLongPolls() int32 {
+	const mean = int32(4 * maxWorkMean / meanUnit)
+	storeIfChanged(&e.meanDuration, mean)
+	storeIfChanged(&e.workUntil, 0)
+	return mean
 }
 
 // maxEnded is the number of requests after which an endpoint is no longer new.

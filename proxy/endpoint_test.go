@@ -54,3 +54,27 @@ func TestQuickCallsBesideALingeringCrowd(t *testing.T) {
 		}
 	}
 }
+
+// The member's own evidence outweighs the front's word, unless it has only a few instant calls.
+func TestFrontsStreamBesideALingeringCrowd(t *testing.T) {
+	for _, test := range []struct {
+		name     string
+		ended    int
+		took     time.Duration
+		isStream bool
+	}{
+		{"new polls", 10, 5 * time.Millisecond, true},
+		{"work", 10, time.Second, false},
+		{"a hung member", 300, 5 * time.Millisecond, false},
+	} {
+		var e endpoint
+		for range test.ended {
+			e.recordEnd(0, test.took, false)
+		}
+		e.lingering.Store(7)
+		e.recordFrontsStream(2)
+		if got := e.isStream(2); got != test.isStream {
+			t.Errorf("%s: isStream is %t", test.name, got)
+		}
+	}
+}

@@ -76,6 +76,24 @@ func TestWorkloadsAgainstLeastConnections(t *testing.T) {
 	}
 }
 
+// With these seeds, the member that joins late closes its gates before it knows the polls or the
+// pages. It needs pages to open them again. The calls that return at once show how long that takes.
+//
+//ci:slow
+func TestWorkloadOfNewPollsPassesTheGates(t *testing.T) {
+	lab.Long(t)
+	w := workloads["chatty-polls"]
+	w.fronts, w.flows = 3, slices.Clone(w.flows)
+	w.flows[0].unmeasured, w.flows[2].unmeasured = true, false
+	for _, seed := range []uint64{3, 8, 10} {
+		got := w.simulate(t, seed)
+		t.Log(got)
+		if got.failed > 0 || got.p99 > 12_000 {
+			t.Errorf("seed %d: calls have waited at a gate", seed)
+		}
+	}
+}
+
 // An outage of the whole farm must leave no member looking busier or less healthy than the others.
 //
 //ci:slow
