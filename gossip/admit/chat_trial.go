@@ -39,7 +39,8 @@ func (c *chatTrial) isRunning() bool { return c.pause > 0 }
 
 // startChatTrial is called when the limit has been lowered. Browsers load no chat as a page.
 func (m *Meter) startChatTrial() {
-	if m.limiter.hasHeld || m.busiest.hasPages {
+	m.chat = chatTrial{}
+	if m.limiter.hasHeld || m.busiest == nil || m.busiest.hasPages {
 		return
 	}
 	gap := time.Duration(m.limiter.responseGap * float64(time.Second))

@@ -132,3 +132,16 @@ func meterInChatTrial(t *testing.T) (*Meter, []Metered) {
 	admit(m, at(0), 1, 100)
 	return m, open
 }
+
+// Flowing streams are a backlog without a path.
+func TestLimitOnStreamsHasNoChatTrial(t *testing.T) {
+	m := openMeter()
+	streams, _ := admitJobs(m, at(0), Job{Stream: true}, 20)
+	for i := range streams {
+		streams[i].Work(at(0))
+	}
+	m.startLimit(minLimit, reasonFarmQueues)
+	if m.chat.isRunning() {
+		t.Error("a trial has begun")
+	}
+}
