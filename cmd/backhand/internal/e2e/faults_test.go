@@ -123,7 +123,8 @@ func (c *faultCluster) injectFault(f fault) {
 	begin := time.Now()
 	f.begin()
 	// Allow extra time for the commands that injected the fault, and for delays on a busy machine.
-	slack := time.Since(begin) + 400*time.Millisecond
+	const busyDelay = 400 * time.Millisecond
+	slack := time.Since(begin) + busyDelay
 	select {
 	case <-time.After(time.Until(begin.Add(f.lasts))):
 	case <-t.Context().Done():
@@ -140,6 +141,9 @@ func (c *faultCluster) injectFault(f fault) {
 	c.waitFor(t, up)
 	well := time.Now()
 	lab.Eventually(t, 20*time.Second, func() error { return c.load.checkNonePending(well) })
+	if f.gone != nil { // a request that began just before the end may reach the member after it
+		over = over.Add(-busyDelay)
+	}
 	seen, after := c.load.summarize(begin, over), c.load.summarize(over, well)
 
 	noticed := "-"
