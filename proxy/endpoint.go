@@ -162,7 +162,8 @@ func (e *endpoint) recordEnd(now int32, took time.Duration, flowed bool) {
 // instant calls here, the next one may be waiting at a gate, so the front's word counts for it.
 func (e *endpoint) recordFrontsStream(now int32) {
 	storeIfChanged(&e.streamUntil, now+kindTTLSeconds)
-	if e.meanDuration.Load() == 1 && e.isNewCrowd(now) {
+	areInstant := e.meanDuration.Load() == 1 // below meanUnit
+	if areInstant && e.isNewCrowd(now) {
 		e.assumeLongPolls()
 	}
 }
