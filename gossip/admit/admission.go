@@ -75,8 +75,9 @@ func (m *Meter) countArrival(r *Metered, job *Job) {
 	if m.busiest == nil || r.path.inFlight > m.busiest.inFlight {
 		m.busiest = r.path
 	}
-	if r.isKnownWork() {
-		m.polls.awaitPage(m.updatedAt, r.typical, m.working() == 0)
+	r.isBesidePolls = !job.Page && m.polls.hasOpen(job.Class)
+	if r.judgesGates() {
+		m.polls.awaitPage(m.updatedAt, job, r.typical, m.working() == 0)
 	}
 	if r.typical.seconds > 0 || job.Page { // otherwise it is probably a long poll
 		expected := r.typical.seconds

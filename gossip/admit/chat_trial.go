@@ -22,6 +22,9 @@ const (
 	chatScore, workScore = 3, -2
 	// maxFutileReleases ends it too. A release may have had only new polls, and no message.
 	maxFutileReleases = 6
+	// firstRelease limits the requests of the first release, which a busy origin must work off. It
+	// doubles with each release that shows no work.
+	firstRelease = 8
 )
 
 // chatTrial is the state of that experiment. The zero value means that none is running.
@@ -89,7 +92,8 @@ func (m *Meter) reviewChatTrial() {
 			c.pause += c.pause / 4
 		}
 		c.releasedAt, c.respondedAt, c.isAwaited = now, now, true
-		for range min(max(c.maxWorking-m.working(), 1), m.queue.Len()) {
+		size := firstRelease << (max(c.score, 0) + c.futile)
+		for range min(max(c.maxWorking-m.working(), 1), size, m.queue.Len()) {
 			m.admitEntry(m.queue.Next(m.createdAt.Add(now), nil))
 		}
 	}

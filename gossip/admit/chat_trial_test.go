@@ -13,13 +13,15 @@ type modelChat struct {
 	site  *modelSite
 	store func() float64 // the seconds that the server needs for a request
 	users []*chatUser
+	// timeout is the seconds after which the server ends a poll. With 0, only the clients do.
+	timeout float64
 
 	longestWait float64
 }
 
 type chatUser struct {
-	open int
-	held func()
+	open, polls int
+	held        func()
 }
 
 func (u *chatUser) release() {
@@ -43,6 +45,15 @@ func (c *modelChat) post(from, to *chatUser) {
 		s.after(c.store(), func() {
 			from.release()
 			from.held = done
+			from.polls++
+			poll := from.polls
+			if c.timeout > 0 {
+				s.after(c.timeout, func() {
+					if from.polls == poll {
+						from.release()
+					}
+				})
+			}
 			to.release()
 		})
 	}}
@@ -90,6 +101,48 @@ func TestSlowChatWaitsBriefly(t *testing.T) {
 	}
 }
 
+// Two users talk, with lulls, while others only listen. The polls of a lull look like late pages,
+// and must not close the gate of their own path.
+func TestLullsDoNotStopAChat(t *testing.T) {
+	for name, c := range map[string]struct {
+		listeners int
+		gap, lull float64 // mean seconds between messages, and the seconds of each tenth gap
+		pages     float64 // load
+		timeout   float64
+	}{
+		"alone":                  {0, 0.5, 5, 0, 25},
+		"a listener":             {1, 0.5, 5, 0, 25},
+		"listeners":              {20, 0.5, 5, 0, 25},
+		"many":                   {200, 0.5, 5, 0, 25},
+		"slow typists":           {3, 2, 10, 0, 25},
+		"long lulls":             {3, 0.5, 25, 0, 25},
+		"beside pages":           {3, 0.5, 5, 0.01, 25},
+		"listeners beside pages": {20, 0.5, 5, 0.1, 25},
+		"few who give up":        {3, 0.5, 5, 0, 0},
+		"listeners who give up":  {20, 0.5, 5, 0, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			forSites(t, func(t *testing.T, s *modelSite) {
+				chat := &modelChat{site: s, store: func() float64 { return 0.005 }, timeout: c.timeout}
+				s.arrive(modelClients{load: c.pages, isPage: true})
+				for range 2 + c.listeners {
+					chat.join()
+				}
+				s.repeat(func() float64 {
+					from := s.rng.IntN(2)
+					chat.post(chat.users[from], chat.users[1-from])
+					if s.rng.IntN(10) == 0 {
+						return c.lull
+					}
+					return s.rng.ExpFloat64() * c.gap
+				})
+				s.runFor(300)
+				wantAtMost(t, "longest wait", chat.longestWait, 3)
+			})
+		})
+	}
+}
+
 // A crawler's calls end one at a time, at intervals that would suit any fixed pause of the trial.
 func TestWorkIsNoChat(t *testing.T) {
 	for interval := 100 * time.Millisecond; interval < 2*time.Second; interval += 50 * time.Millisecond {
@@ -108,6 +161,18 @@ func TestWorkIsNoChat(t *testing.T) {
 	}
 }
 
+// A crawler's flood silences a busy origin too, which has to work off whatever is released.
+func TestFirstReleaseIsSmall(t *testing.T) {
+	m := openMeter()
+	admit(m, at(0), 1, 200)
+	m.startLimit(minLimit, reasonSaturated)
+	admit(m, at(0), 1, 200)
+	m.WorkLoad(at(m.chat.pause.Seconds() + 0.1))
+	if got := m.working() - 200; got != firstRelease {
+		t.Errorf("%d requests were released, want %d", got, firstRelease)
+	}
+}
+
 func TestChatTrialAddsFewRequestsToASilentOrigin(t *testing.T) {
 	m, _ := meterInChatTrial(t)
 	m.limiter.responseGap = 60 // so that the silence does not raise the limit
@@ -115,8 +180,8 @@ func TestChatTrialAddsFewRequestsToASilentOrigin(t *testing.T) {
 	for step := range 240 {
 		m.WorkLoad(at(float64(step) / 4))
 	}
-	if want := before + before/2 + maxFutileReleases; m.working() != want || m.chat.isRunning() {
-		t.Errorf("got %d requests at the origin and the trial %+v, want %d and none", m.working(), m.chat, want)
+	if want := before + before/2 + maxFutileReleases; m.working() <= before || m.working() > want || m.chat.isRunning() {
+		t.Errorf("got %d requests at the origin and the trial %+v, want %d to %d and none", m.working(), m.chat, before+1, want)
 	}
 }
 

@@ -52,8 +52,14 @@ func lateAfter(typical *pathTime) time.Duration {
 }
 
 // awaitPage records the arrival of a request that needs a worker, and has a known time.
-func (p *pollGates) awaitPage(now time.Duration, typical *pathTime, isAlone bool) {
+func (p *pollGates) awaitPage(now time.Duration, job *Job, typical *pathTime, isAlone bool) {
 	p.unanswered++
+	if p.unanswered == 1 {
+		p.stalledBy = job.Class
+	}
+	if p.unanswered <= 2 && (job.Page || job.Class != p.stalledBy) {
+		p.stalledBy = 0
+	}
 	if p.unanswered == 2 {
 		p.stalledAt = now
 	}
@@ -62,7 +68,17 @@ func (p *pollGates) awaitPage(now time.Duration, typical *pathTime, isAlone bool
 	}
 }
 
-// recordPageBesidePolls records the end of such a request.
+// dismissStallOf is called when a request of a class passes for a poll. If its earlier requests were
+// the late pages, they may have been the polls of a chat in a lull, which a gate would make endless.
+// Other pages close the gates again if they are late too.
+func (m *Meter) dismissStallOf(class uint64) {
+	if p := &m.polls; p.closedBy != 0 && p.closedBy == class && p.queued == 0 {
+		p.unanswered = 0
+		m.openGates()
+	}
+}
+
+// recordPageBesidePolls records the end of a request that awaitPage has recorded.
 func (m *Meter) recordPageBesidePolls(r *Metered, result node.Result) {
 	const (
 		maxError   = 0.3 // the standard error of a period's slowdown
@@ -292,6 +308,9 @@ func (m *Meter) reviewGates(dt float64) {
 	p, now := &m.polls, m.updatedAt
 	switch {
 	case p.unanswered >= 2 && now > p.dueAt && m.working() > 0 && m.options.Protect:
+		if !p.isClosed {
+			p.closedBy = p.stalledBy
+		}
 		m.closeGates()
 		keep := math.Exp2(-dt / idleHalfLife.Seconds())
 		for i := range p.gates {
@@ -311,7 +330,7 @@ func (m *Meter) reviewGates(dt float64) {
 // openGates lets all requests pass.
 func (m *Meter) openGates() {
 	p := &m.polls
-	p.isClosed, p.baseline = false, 0
+	p.isClosed, p.closedBy, p.baseline = false, 0, 0
 	for i := range p.gates {
 		g := &p.gates[i]
 		g.isWork, g.isSuspect, g.abandoned, g.quickest = false, false, 0, 0

@@ -169,6 +169,7 @@ func (m *Meter) Admit(r *Metered, now time.Time, job Job) bool {
 		m.waiting++
 	}
 	if r.gate != nil {
+		m.dismissStallOf(job.Class)
 		m.enterGate(r, &job)
 	}
 	m.inFlight++

@@ -18,7 +18,7 @@ func (m *Meter) recordWork(r *Metered, result node.Result) {
 	e := &m.evidence
 	took := (m.updatedAt - r.startedAt).Seconds()
 	responded := result == node.Completed || result == node.Rejected
-	if r.isKnownWork() && !r.waiting && !r.waitedLong {
+	if r.judgesGates() && !r.waiting && !r.waitedLong {
 		m.recordPageBesidePolls(r, result)
 	}
 	switch typical := r.typical.seconds; {
@@ -31,6 +31,7 @@ func (m *Meter) recordWork(r *Metered, result node.Result) {
 	default:
 		e.cacheHits -= e.cacheHits / hitMemory
 		m.ended++
+		m.findAbandonedPoll(r, result, took)
 		m.recordOrphan(r, result)
 		if responded {
 			e.addCompletion(m.updatedAt)
@@ -47,6 +48,18 @@ func (m *Meter) recordWork(r *Metered, result node.Result) {
 	}
 	if responded && took > 0 && !r.waitedLong && !r.waiting && (m.options.Learn || m.options.Protect) {
 		m.recordResponseTime(r, result, took)
+	}
+}
+
+// findAbandonedPoll marks an abandoned call as a possible poll if a much later call of its path was
+// on time. Some chats let their clients end idle polls, and those have waited for no worker.
+func (m *Meter) findAbandonedPoll(r *Metered, result node.Result, took float64) {
+	switch p := r.path; {
+	case p.hasPages || r.isFile:
+	case result == node.Completed && took <= timelySlowdown*p.seconds:
+		p.timelyAt = r.startedAt
+	case result == node.GaveUp && p.timelyAt > r.startedAt+minClientTimeout:
+		r.mayBePoll = true
 	}
 }
 

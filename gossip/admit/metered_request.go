@@ -30,14 +30,16 @@ type Metered struct {
 	hasIdlePlace     bool   // it is light only because of path.idlePlaces
 	hasOwnWorker     bool   // it is light only because of typical.ownWorkers
 	isSolo           bool   // no other request for its path was in flight when it began
+	isBesidePolls    bool   // supposed long polls of its path were open when it began
 	waitedLong       bool   // its response time is therefore meaningless
 	marks            uint32 // Meter.marks when it began
 	waitingSince     time.Duration
 }
 
-// isKnownWork reports whether the request needs a worker, for a time that is known.
-func (r *Metered) isKnownWork() bool {
-	return !r.light && !r.mayBePoll && r.typical.samples >= minPathSamples
+// judgesGates reports whether the request needs a worker, for a time that is known. The short polls
+// of a lively chat look like that too, and must not close the gate of their own path.
+func (r *Metered) judgesGates() bool {
+	return !r.light && !r.mayBePoll && !r.isBesidePolls && r.typical.samples >= minPathSamples
 }
 
 // requestStart is the state of the origin when a request began.

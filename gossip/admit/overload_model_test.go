@@ -19,10 +19,12 @@ func isFullSuite() bool { return os.Getenv("BACKHAND_TEST") == "all" }
 
 // forSites runs f with generated sites. Unlike the workloads of package proxy, they have one real
 // Meter and no HTTP, so they are deterministic and can run for hours.
-func forSites(t *testing.T, f func(*testing.T, *modelSite)) {
-	seeds := 1
+func forSites(t *testing.T, f func(*testing.T, *modelSite)) { forSeveralSites(t, 1, f) }
+
+// forSeveralSites is forSites with at least so many sites, for a test of their mean.
+func forSeveralSites(t *testing.T, seeds int, f func(*testing.T, *modelSite)) {
 	if isFullSuite() {
-		seeds = 6
+		seeds = max(seeds, 6)
 	}
 	for seed := range cmp.Or(*overloadSeeds, seeds) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -179,7 +179,7 @@ func TestManyCheapPagesPassFewCostlyOnes(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var failed, times moments // single sites vary widely
-			forSites(t, func(_ *testing.T, s *modelSite) {
+			forSeveralSites(t, 3, func(_ *testing.T, s *modelSite) {
 				const cost = 15
 				s.pageTime, s.paths = s.pageTime/10, cmp.Or(c.paths, s.paths)
 				visitors := s.arrive(modelClients{load: c.load})

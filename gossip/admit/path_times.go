@@ -3,6 +3,7 @@ package admit
 import (
 	"cmp"
 	"math"
+	"time"
 )
 
 // pathTable holds the typical response time of each frequent Job.Class, so that a change in the mix
@@ -27,8 +28,9 @@ type pathTime struct {
 	variance         float64 // of their logarithms
 	missSeconds      float64 // their recent mean without cache hits
 
-	recentSeconds float64 // the recent mean of all responses, at any concurrency
-	soloSeconds   float64 // the time of the last request that found the path idle; see crowdSlowdown
+	recentSeconds float64       // the recent mean of all responses, at any concurrency
+	soloSeconds   float64       // the time of the last request that found the path idle; see crowdSlowdown
+	timelyAt      time.Duration // when the last call began that ended in about its typical time
 	ownWorkers    ownWorkers
 	idlePlaces    idlePlaces
 	hasPages      bool // a browser has loaded it as a page

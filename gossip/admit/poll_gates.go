@@ -49,6 +49,8 @@ type pollGates struct {
 
 	unanswered int           // pages since the last one that ended in time
 	stalledAt  time.Duration // when the second of them arrived
+	stalledBy  uint64        // the class of the first two; 0 if they differ, or are a browser's pages
+	closedBy   uint64        // stalledBy when the gates closed
 	dueAt      time.Duration // when it is late
 	lateAt     time.Duration // when the gates last had a reason to close
 	workedAt   time.Duration // when a request that had waited last ended too soon for a poll
@@ -75,6 +77,16 @@ func (p *pollGates) find(class uint64) (unused *pollGate) {
 		*unused = pollGate{class: class}
 	}
 	return unused
+}
+
+// hasOpen reports whether supposed long polls of a class are at the origin.
+func (p *pollGates) hasOpen(class uint64) bool {
+	for i := 0; p.open > 0 && i < len(p.gates); i++ {
+		if g := &p.gates[i]; g.class == class {
+			return g.open > 0
+		}
+	}
+	return false
 }
 
 // holdsBack reports whether the job must wait at a gate, whatever its path looks like by now.
@@ -150,6 +162,7 @@ func (r *Metered) MoveToGate(job Job) {
 	if !m.polls.isClosed {
 		m.closeGates()
 	}
+	m.polls.closedBy = 0
 	m.releasePath(r)
 	r.path, r.typical, r.entry = nil, nil, nil
 	r.gate, r.waiting = m.polls.find(job.Class), true

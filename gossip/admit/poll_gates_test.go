@@ -363,3 +363,36 @@ func TestGateWidensWithoutPages(t *testing.T) {
 		wantAtMost(t, "most requests at an origin with two cores", float64(s.peak), 48)
 	}
 }
+
+// The polls of a lively chat pass for work until a lull shows what they are. A stall of pages, or of
+// another path, says nothing about that.
+func TestStallOfAPathDoesNotHoldItsOwnPolls(t *testing.T) {
+	call, otherCall := Job{Class: labPoll.Class, Limit: math.Inf(1)}, Job{Class: labCrawl.Class, Limit: math.Inf(1)}
+	for name, c := range map[string]struct {
+		stalled Job
+		want    int
+	}{"its own calls": {call, 0}, "other calls": {otherCall, 9}, "pages": {labPage, 9}} {
+		l := newMeterLab()
+		for range 30 {
+			l.endAfter(100*time.Millisecond, node.Completed, l.start(c.stalled, 1))
+		}
+		l.start(c.stalled, 2)
+		l.wait(3 * time.Second)
+		l.start(labPoll, 10)
+		l.wantQueued(t, "beside "+name, c.want)
+	}
+}
+
+// A listener's poll is open while two users talk. Their lull is no stall.
+func TestCallsBesidePollsOfTheirPathCloseNoGate(t *testing.T) {
+	l, call := newMeterLab(), Job{Class: labPoll.Class, Limit: math.Inf(1)}
+	l.start(labPoll, 1)
+	for range 60 {
+		l.endAfter(100*time.Millisecond, node.Completed, l.start(call, 1))
+	}
+	l.start(call, 2)
+	l.wait(3 * time.Second)
+	if l.polls.isClosed {
+		t.Error("the gates have closed")
+	}
+}
