@@ -13,6 +13,8 @@ import (
 	"backhand/agent/internal/cluster/configdrift"
 	"backhand/agent/internal/report/diagnose"
 	"backhand/candidacy/candidacytest"
+	"backhand/gossip"
+	"backhand/gossip/finding"
 	"backhand/gossip/node"
 	"backhand/gossip/sampler"
 )
@@ -69,6 +71,31 @@ func TestNoPeersFinding(t *testing.T) {
 	for after, want := range map[time.Duration]bool{time.Second: false, time.Minute: true} {
 		if got := strings.Join(findingTexts(f.findings(f.started.Add(after))), "\n"); strings.Contains(got, "no beats from other agents") != want {
 			t.Errorf("after %v: %q", after, got)
+		}
+	}
+}
+
+// A host that can be the whole site needs no peers, unless something says that there are some.
+func TestOnlyHostIsNoFault(t *testing.T) {
+	for name, c := range map[string]struct {
+		edit           func(*config.Config)
+		remembersPeers bool
+		want           *finding.Kind
+	}{
+		"front and member": {func(*config.Config) {}, false, finding.OnlyHost},
+		"former peers":     {func(*config.Config) {}, true, finding.Nobody},
+		"only a front":     {func(c *config.Config) { c.Serve = nil }, false, finding.Nobody},
+		"only a member":    {func(c *config.Config) { c.Route = nil }, false, finding.Nobody},
+		"named peer":       {func(c *config.Config) { c.Gossip.Peers = make([]gossip.Peer, 1) }, false, finding.Nobody},
+		"shared address":   {func(c *config.Config) { c.Addresses.Shared = make([]netip.Addr, 1) }, false, finding.Nobody},
+	} {
+		cfg := &config.Config{Route: make([]config.Route, 1), Serve: make([]config.Serve, 1)}
+		cfg.Node.Address = netip.MustParseAddrPort("10.0.0.1:80")
+		cfg.Gossip.Send = make([]gossip.Destination, 1)
+		c.edit(cfg)
+		got := diagnose.NoPeers(cfg, new(node.Snapshot), time.Hour, c.remembersPeers)
+		if len(got) != 1 || got[0].Kind != c.want.Name {
+			t.Errorf("%s: got %v, want the kind %s", name, got, c.want.Name)
 		}
 	}
 }

@@ -103,7 +103,7 @@ groups:
           description: Repair that host or remove its record. backhand status shows any error from the DNS provider.
 
       - alert: BackhandFinding
-        expr: backhand_finding{kind!~"map|handshake"} == 1
+        expr: backhand_finding{kind!~"map|only_host|handshake"} == 1
         for: 5m
         labels: { severity: warning }
         annotations:

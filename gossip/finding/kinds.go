@@ -250,6 +250,12 @@ var (
 		Meaning: "The last notification could not be delivered. This lasts a day, or until one is.",
 		Fix:     "Follow the remedy, and run `backhand doctor --notify`. See [notifications](../monitoring.md#notifications).",
 	})
+	OnlyHost = declare(Kind{
+		Name:          "only_host",
+		Meaning:       "This host serves its site alone.",
+		Fix:           "None, or see `nobody`.",
+		IsInformation: true,
+	})
 	Outage = declare(Kind{
 		Name:       "outage",
 		LogsItself: true,

@@ -18,12 +18,14 @@ import (
 )
 
 // NoPeers reports that gossip has a destination besides this host, but no other agent is
-// known.
-func NoPeers(cfg *config.Config, s *node.Snapshot, running time.Duration) []finding.Finding {
+// known. That is no fault if this host can be the whole site, and nothing says that there are
+// others. remembersPeers means that it has heard some before.
+func NoPeers(cfg *config.Config, s *node.Snapshot, running time.Duration, remembersPeers bool) []finding.Finding {
 	g := &cfg.Gossip
 	self := netip.AddrPortFrom(cfg.Node.Address.Addr(), g.Listen.Port())
 	isOtherHost := func(p gossip.Peer) bool { return p.String() != self.String() }
-	if len(g.Send) == 0 && g.Memberlist == nil && !slices.ContainsFunc(g.Peers, isOtherHost) {
+	namesPeers := g.Memberlist != nil || slices.ContainsFunc(g.Peers, isOtherHost)
+	if len(g.Send) == 0 && !namesPeers {
 		return nil
 	}
 	if running < node.Beats(g.Interval, 3) || s.Others != nil || slices.ContainsFunc(s.Nodes, func(n *node.Node) bool { return n.ID != s.Self }) {
@@ -33,8 +35,12 @@ func NoPeers(cfg *config.Config, s *node.Snapshot, running time.Duration) []find
 	if g.Memberlist != nil {
 		where = "join of [gossip.memberlist], " + where
 	}
-	return []finding.Finding{newFinding(finding.Nobody, "no beats from other agents are received",
-		"if one is running, compare "+where+" on both hosts, and run backhand doctor")}
+	steps := "compare " + where + " on both hosts, and run backhand doctor"
+	expectsPeers := namesPeers || remembersPeers || len(cfg.Addresses.Shared) > 0
+	if !expectsPeers && len(cfg.Route) > 0 && len(cfg.Serve) > 0 {
+		return []finding.Finding{newFinding(finding.OnlyHost, "this is the only host", "if another has an agent, "+steps)}
+	}
+	return []finding.Finding{newFinding(finding.Nobody, "no beats from other agents are received", "if one is running, "+steps)}
 }
 
 // DuplicateNames reports live nodes that share a name, which makes the name ambiguous.
