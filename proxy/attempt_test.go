@@ -344,7 +344,7 @@ func TestFailedResponses(t *testing.T) {
 		{"closed within the headers", "POST", "HTTP/1.1 200 OK\r\nX: y\r\n", 502, "closed", 0},
 		{"no HTTP at all", "POST", "220 mail.example ESMTP\r\n\r\n", 502, "malformed", 0},
 		{"headers too long", "POST", "HTTP/1.1 200 OK\r\nX: " + strings.Repeat("x", 1<<20), 502, "malformed", 0},
-		{"response timeout", "POST", "", 504, "timeout", time.Minute},
+		{"response timeout", "POST", "", 504, "timeout", DefaultResponseHead},
 		{"truncated body", "GET", "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nhi", 200, "broken", 0},
 		{"unrequested protocol switch", "GET", "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: x\r\n\r\n", 502, "malformed", 0},
 	} {

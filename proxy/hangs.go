@@ -152,7 +152,7 @@ func (at *attempt) checkOriginHang(now time.Time) {
 // usual for its path. That is a failure once the client leaves, or after hang.PagePatience.
 func (at *attempt) checkMemberHang(now time.Time) {
 	x, waited := at.x, now.Sub(at.sentAt)
-	if !at.awaitingHeaders || waited < hang.MinWait || at.live == nil || x.route == nil || !x.mayHang() {
+	if !at.awaitingHeaders || waited < hang.MinWait || at.live == nil || x.route == nil || !x.mayHang() || x.isDeclaredPoll() {
 		return
 	}
 	e := x.endpoint()

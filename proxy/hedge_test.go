@@ -193,7 +193,7 @@ func TestHedgeWinner(t *testing.T) {
 		{"both say 500 or more", does{110 * ms, 500}, does{20 * ms, 503}, "500 m0 after 120ms, lost, 2 attempts, failed 1 1, cancelled 0 0"},
 		{"the first closes", does{110 * ms, closes}, does{300 * ms, 200}, "200 m1 after 400ms, won, 2 attempts, failed 1 0, cancelled 0 0"},
 		{"both close", does{110 * ms, closes}, does{300 * ms, closes}, "200 m2 after 420ms, lost, 3 attempts, failed 1 1, cancelled 0 0"},
-		{"neither answers", does{forEver, 200}, does{forEver, 200}, "504 m0 after 1m0.1s, lost, 2 attempts, failed 1 1, cancelled 1 1"},
+		{"neither answers", does{forEver, 200}, does{forEver, 200}, "504 m0 after 1m5.1s, lost, 2 attempts, failed 1 1, cancelled 1 1"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			inLab(t, func(t *testing.T, l *lab) {

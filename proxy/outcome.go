@@ -46,7 +46,7 @@ type Outcome struct {
 	Member *node.Member
 	Self   bool // the request went to the local origin
 	Hop    bool // the request came over a trusted hop
-	Stream bool // it was for a WebSocket or an event stream, so Wait may be long
+	Stream bool // it was for a WebSocket, an event stream or a known long poll, so Wait may be long
 	// ServerTime is like Took, without the time in which the client did not keep up. It is 0
 	// without a response, and for a stream, a supposed long poll or a large upload.
 	ServerTime time.Duration

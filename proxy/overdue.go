@@ -89,6 +89,9 @@ func (x *exchange) checkOverdue(now time.Time, paused bool) {
 	if !at.awaitingHeaders || x.route == nil || at.live == nil || at.fallbackURL != nil || !x.body.inMemory() {
 		return
 	}
+	if x.isDeclaredPoll() {
+		return
+	}
 	if paused {
 		x.timeouts.scheduleCheck(now.Add(hedging.FirstCheckDelay))
 		return

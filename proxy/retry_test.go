@@ -387,7 +387,7 @@ func TestWaitEndsWhenBeatsStop(t *testing.T) {
 		{"an idempotent request is retried", rawRequest("GET", "/"), true, 200, "", 3 * time.Second, 5 * time.Second},
 		{"a non-idempotent request fails later", sizedRequest("POST", 3), true, 504, "silent", 6 * time.Second, 8 * time.Second},
 		{"a body too long to buffer fails later", sizedRequest("PUT", 200<<10), true, 504, "silent", 6 * time.Second, 8 * time.Second},
-		{"a static server has no heartbeats", sizedRequest("POST", 3), false, 504, "timeout", time.Minute, time.Minute},
+		{"a static server has no heartbeats", sizedRequest("POST", 3), false, 504, "timeout", DefaultResponseHead, DefaultResponseHead},
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
 			const nodeAddr = "10.0.0.2:80"

@@ -161,12 +161,13 @@ type site struct {
 
 // Defaults for Settings.
 const (
-	DefaultMaxStreams   = stream.DefaultMaxStreams
-	DefaultBufferMax    = 1 << 30
-	DefaultBufferTotal  = 4 << 30
-	DefaultTries        = 3
-	DefaultConnect      = time.Second
-	DefaultResponseHead = time.Minute
+	DefaultMaxStreams  = stream.DefaultMaxStreams
+	DefaultBufferMax   = 1 << 30
+	DefaultBufferTotal = 4 << 30
+	DefaultTries       = 3
+	DefaultConnect     = time.Second
+	// DefaultResponseHead outlasts a long poll of one minute, which is what BOSH clients ask for.
+	DefaultResponseHead = 65 * time.Second
 	DefaultResponseIdle = 10 * time.Minute
 	DefaultTunnelIdle   = time.Hour
 	DefaultClientHead   = 10 * time.Second

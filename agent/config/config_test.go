@@ -155,7 +155,7 @@ farm = "web"
 	}
 	proxy := Proxy{
 		Drain: 30 * time.Second,
-		Tries: 3, Protocols: []string{"websocket"}, Connect: time.Second, ResponseHead: time.Minute, ResponseIdle: 10 * time.Minute,
+		Tries: 3, Protocols: []string{"websocket"}, Connect: time.Second, ResponseHead: 65 * time.Second, ResponseIdle: 10 * time.Minute,
 		TunnelIdle: time.Hour, ClientHead: 10 * time.Second, ClientIdle: time.Minute, KeepAlive: 75 * time.Second,
 		ReloadPage: true,
 		BufferMax:  1 << 30, BufferTotal: 4 << 30, MaxStreams: 250,

@@ -230,7 +230,7 @@ reload_page = false
 `, hostEnv())
 	want := Proxy{
 		Drain: 30 * time.Second,
-		Tries: 3, Protocols: []string{"websocket", "mqtt/5"}, Connect: time.Second, ResponseHead: time.Minute, ResponseIdle: time.Second,
+		Tries: 3, Protocols: []string{"websocket", "mqtt/5"}, Connect: time.Second, ResponseHead: 65 * time.Second, ResponseIdle: time.Second,
 		Total: 2 * time.Minute, TunnelIdle: 24 * time.Hour, ClientHead: time.Second, ClientIdle: 2 * time.Second,
 		KeepAlive: 75 * time.Second, MaxBody: 10 << 20,
 		BufferMax: 1 << 30, BufferTotal: 4 << 30, MaxStreams: 250,

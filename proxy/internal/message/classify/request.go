@@ -26,6 +26,7 @@ const (
 	Script                      // or a style sheet
 	Asset                       // another part of a page, such as an image or a font
 	Stream                      // a WebSocket or an event stream
+	LongPoll                    // of a well-known protocol
 )
 
 // Request is the classification of a request.
@@ -53,6 +54,9 @@ func Of(req *h1.Request, urlPath string) Request {
 	}
 	if r.Kind == 0 {
 		r.Kind = r.guessKind(accept)
+	}
+	if r.Kind == Other && isLongPoll(req, urlPath) {
+		r.Kind = LongPoll
 	}
 	return r
 }
