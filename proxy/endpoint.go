@@ -35,7 +35,7 @@ type endpoint struct {
 type endpointCache [4096]endpoint
 
 // endpointKey identifies requests with the same farm, method and path. Path segments that contain a
-// digit are taken for IDs and all count as equal.
+// digit are taken for IDs and all count as equal. Known polls are apart from their handshakes.
 func (x *exchange) endpointKey() uint64 {
 	if x.cachedEndpointKey != 0 {
 		return x.cachedEndpointKey
@@ -44,6 +44,9 @@ func (x *exchange) endpointKey() uint64 {
 	key, farm := uint64(x.req.MethodID), x.outcome.Farm
 	if x.route != nil {
 		farm = x.route.Farm
+	}
+	if x.isDeclaredPoll() {
+		key = ^key
 	}
 	for _, c := range []byte(farm) {
 		key = (key ^ uint64(c)) * prime

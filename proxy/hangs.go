@@ -148,11 +148,21 @@ func (at *attempt) checkOriginHang(now time.Time) {
 	}
 }
 
+// mayBeInLull reports whether the request is a poll of a chat that may just have fallen silent. That
+// is no excuse once another request has failed at its member.
+func (at *attempt) mayBeInLull() bool {
+	if !at.x.isDeclaredPoll() {
+		return false
+	}
+	failures, _ := at.live.Failures(at.live, at.sentAt)
+	return failures == 0
+}
+
 // checkMemberHang tells the member's health about a request that has waited far longer than is
 // usual for its path. That is a failure once the client leaves, or after hang.PagePatience.
 func (at *attempt) checkMemberHang(now time.Time) {
 	x, waited := at.x, now.Sub(at.sentAt)
-	if !at.awaitingHeaders || waited < hang.MinWait || at.live == nil || x.route == nil || !x.mayHang() || x.isDeclaredPoll() {
+	if !at.awaitingHeaders || waited < hang.MinWait || at.live == nil || x.route == nil || !x.mayHang() {
 		return
 	}
 	e := x.endpoint()
@@ -163,11 +173,17 @@ func (at *attempt) checkMemberHang(now time.Time) {
 		}
 		usual = time.Duration(x.route.latency.P90.Load())
 	}
-	if waited < e.hang.Patience(x.uptime(), usual) {
+	if patience := e.hang.Patience(x.uptime(), usual); waited < patience {
+		if x.isDeclaredPoll() && !at.ended { // streams get no regular checks
+			x.timeouts.scheduleCheck(at.sentAt.Add(patience))
+		}
 		return
 	}
 	if !at.ended {
 		x.timeouts.scheduleCheck(now.Add(time.Second))
+	}
+	if at.mayBeInLull() {
+		return
 	}
 	at.reportHang(waited)
 	if at.mayBeInMovingQueue(now) {

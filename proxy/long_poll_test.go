@@ -10,7 +10,10 @@ import (
 	"backhand/gossip/node"
 )
 
-const socketIOPoll = "/socket.io/?EIO=4&transport=polling"
+const (
+	socketIOHandshake = "/socket.io/?EIO=4&transport=polling"
+	socketIOPoll      = socketIOHandshake + "&sid=a"
+)
 
 // holdFor responds after the duration in the header Hold.
 func holdFor(_ http.ResponseWriter, r *http.Request) {
@@ -75,6 +78,30 @@ func TestLullInAChatIsNoHang(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A handshake at a frozen member shows that it hangs, and so that its polls are in no lull.
+func TestHangingHandshakeCondemnsThePolls(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.serve(localOriginAddr, http.HandlerFunc(holdFor))
+		l.startFrontAndMember(l.webSite(), ConnSettings{})
+		l.get(socketIOHandshake)
+		l.get(socketIOPoll, "Hold: 3s")
+
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		start, member := time.Now(), l.liveOf("web", "member")
+		wantHangs := func(after time.Duration, want int) {
+			time.Sleep(time.Until(start.Add(after)))
+			if hangs, _ := member.Failures(member, start); hangs != want {
+				t.Errorf("after %v, %d requests count as hanging, want %d", after, hangs, want)
+			}
+		}
+		l.startHolds(&wg, 2, socketIOPoll, 28*time.Second)
+		wantHangs(14*time.Second, 0)
+		l.startHolds(&wg, 1, socketIOHandshake, 14*time.Second)
+		wantHangs(27*time.Second, 3)
+	})
 }
 
 // A hedge would take the poll to a member without its session.

@@ -16,7 +16,9 @@ func isLongPoll(req *h1.Request, urlPath string) bool {
 	switch req.MethodID {
 	case h1.MethodGet:
 		query := headers.UnsafeString(req.Query)
-		isSocketIO := strings.Contains(query, "transport=polling") && strings.Contains(query, "EIO=")
+		// The handshake has no sid. It is answered at once, so its wait shows a hang.
+		isSocketIO := strings.Contains(query, "transport=polling") && strings.Contains(query, "EIO=") &&
+			strings.Contains(query, "sid=")
 		isMatrix := name == "sync" && strings.Contains(dir, "/_matrix/client/")
 		return isSocketIO || isMatrix
 	case h1.MethodPost:

@@ -10,7 +10,7 @@ import (
 func TestLongPolls(t *testing.T) {
 	for line, want := range map[string]bool{
 		"GET /socket.io/?EIO=4&transport=polling&t=a&sid=b": true,
-		"GET /chat/?room=1&transport=polling&EIO=3":         true,
+		"GET /chat/?room=1&transport=polling&EIO=3&sid=b":   true,
 		"POST /http-bind":                                   true,
 		"POST /team/http-bind/?room=a":                      true,
 		"POST /bosh":                                        true,
@@ -19,7 +19,8 @@ func TestLongPolls(t *testing.T) {
 		"POST /forum/message-bus/0f3a/poll":                 true,
 		"GET /_matrix/client/v3/sync?since=s1&timeout=3000": true,
 
-		// These send a message, so their times show how well the server is.
+		// These begin a session or send a message, so their times show how well the server is.
+		"GET /socket.io/?EIO=4&transport=polling&t=a":    false,
 		"POST /socket.io/?EIO=4&transport=polling&sid=b": false,
 		"POST /sockjs/042/ab_cd/xhr_send":                false,
 
