@@ -156,20 +156,8 @@ func (e *endpoint) recordEnd(now int32, took time.Duration, flowed bool) {
 	if n := e.rejections.Load(); n > 0 {
 		e.rejections.Store(n - 1)
 	}
-	e.renewWork(now, time.Duration(mean)*meanUnit, flowed)
-}
-
-// renewWork sets how long the endpoint counts as work after a successful request. Calls that have
-// been quick for long stay work while their application hangs. As polls they would start no limit,
-// and leave it a backlog that it might never work off.
-func (e *endpoint) renewWork(now int32, mean time.Duration, flowed bool) {
-	const minEnded, provenSeconds = 64, 15 * 60
-	soon, hasCrowd := now+kindTTLSeconds, now < e.streamUntil.Load()
-	switch {
-	case mean <= lingerThreshold && !hasCrowd && e.ended.Load() >= minEnded:
-		storeIfChanged(&e.workUntil, now+provenSeconds)
-	case flowed || mean <= maxWorkMean || e.workUntil.Load() > soon:
-		storeIfChanged(&e.workUntil, soon)
+	if flowed || mean <= int32(maxWorkMean/meanUnit) {
+		storeIfChanged(&e.workUntil, now+kindTTLSeconds)
 	}
 }
 

@@ -1,7 +1,6 @@
 package proxy
 
 import (
-	"math"
 	"testing"
 	"time"
 )
@@ -52,34 +51,6 @@ func TestQuickCallsBesideALingeringCrowd(t *testing.T) {
 		e.recordEnd(2, test.took, false)
 		if got := e.isStream(2); got != test.isStream {
 			t.Errorf("%s: isStream is %t", test.name, got)
-		}
-	}
-}
-
-// Without responses, a crowd of calls passes for polls, unless they have been quick for long.
-func TestProvenWorkOutlastsAHang(t *testing.T) {
-	for _, test := range []struct {
-		name            string
-		ended           int
-		took            time.Duration
-		hadCrowd        bool
-		isStreamSeconds int32
-	}{
-		{"an API", 100, 200 * time.Millisecond, false, 15 * 60},
-		{"a new endpoint", 10, 200 * time.Millisecond, false, kindTTLSeconds},
-		{"slow calls", 100, 3 * time.Second, false, kindTTLSeconds},
-		{"a chat that gains listeners", 100, 200 * time.Millisecond, true, kindTTLSeconds},
-	} {
-		var e endpoint
-		for range test.ended {
-			e.recordEnd(0, test.took, false)
-		}
-		e.streamUntil.Store(math.MaxInt32)
-		if test.hadCrowd {
-			e.recordEnd(0, test.took, false)
-		}
-		if at := test.isStreamSeconds; e.isStream(at-1) || !e.isStream(at) {
-			t.Errorf("%s: it is work for %d s, want %d", test.name, e.workUntil.Load(), at)
 		}
 	}
 }
