@@ -139,18 +139,13 @@ const (
 
 // recordEnd adds a successful request. A response that flowed until its end was work.
 func (e *endpoint) recordEnd(now int32, took time.Duration, flowed bool) {
-	mean := int32(min(took, time.Hour)/meanUnit) + 1
 	old := e.meanDuration.Load()
 	isInstant := took < meanUnit && !flowed // work in an overload does not end so soon
 	if (old == 0 || isInstant) && e.isNewCrowd(now) {
 		old = e.assumeLongPolls()
 	}
 	storeIfChanged(&e.ended, min(e.ended.Load()+1, maxEnded))
-	if old != 0 {
-		// The mean moves a sixteenth of the way, but at least one unit. Otherwise the division
-		// would drop all differences below 1.6 s.
-		mean = old + cmp.Or((mean-old)/16, int32(cmp.Compare(mean, old)))
-	}
+	mean := addToMean(old, took)
 	storeIfChanged(&e.meanDuration, mean)
 	storeIfChanged(&e.failingSince, 0)
 	if n := e.rejections.Load(); n > 0 {
@@ -158,6 +153,24 @@ func (e *endpoint) recordEnd(now int32, took time.Duration, flowed bool) {
 	}
 	if flowed || mean <= int32(maxWorkMean/meanUnit) {
 		storeIfChanged(&e.workUntil, now+kindTTLSeconds)
+	}
+}
+
+// addToMean returns the next meanDuration. It moves a sixteenth of the way, but at least one unit.
+// Otherwise the division would drop all differences below 1.6 s.
+func addToMean(old int32, took time.Duration) int32 {
+	units := int32(min(took, time.Hour)/meanUnit) + 1
+	if old == 0 {
+		return units
+	}
+	return old + cmp.Or((units-old)/16, int32(cmp.Compare(units, old)))
+}
+
+// recordLeftCall adds a call whose client gave up waiting. Some chats let their clients end idle
+// polls, and the others alone would look like quick work. It does not renew workUntil.
+func (e *endpoint) recordLeftCall(took time.Duration) {
+	if old := e.meanDuration.Load(); old != 0 && took > maxWorkMean {
+		storeIfChanged(&e.meanDuration, addToMean(old, took))
 	}
 }
 

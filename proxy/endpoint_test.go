@@ -78,3 +78,26 @@ func TestFrontsStreamBesideALingeringCrowd(t *testing.T) {
 		}
 	}
 }
+
+// The polls that clients end outweigh those that a few talking users get answered.
+func TestLeftCallsCountTowardTheMean(t *testing.T) {
+	for _, test := range []struct {
+		left     time.Duration
+		every    int32
+		isStream bool
+	}{{30 * time.Second, 2, true}, {30 * time.Second, 20, false}, {4 * time.Second, 1, false}} {
+		var e endpoint
+		const seconds = 3 * kindTTLSeconds
+		e.ended.Store(maxEnded)
+		e.streamUntil.Store(2 * seconds)
+		for now := range int32(seconds) {
+			e.recordEnd(now, time.Second, false)
+			if now%test.every == 0 {
+				e.recordLeftCall(test.left)
+			}
+		}
+		if got := e.isStream(seconds); got != test.isStream {
+			t.Errorf("%+v: isStream is %t", test, got)
+		}
+	}
+}
