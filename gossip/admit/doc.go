@@ -12,7 +12,10 @@
 //   - Paths with their own workers (own_workers.go): one more place per quick response, and few
 //     beyond twice those in use. TestPathEarnsPlacesByKeepingItsSpeed.
 //   - Calls that only wait (idle_places.go): two more places than were open beside two timely
-//     pages. TestLongPollsHideNoCrawler.
+//     pages, or than a usual call has overtaken. TestLongPollsHideNoCrawler,
+//     TestOvertakenCallsGetPlaces.
+//   - Paths that hang (hung_path.go, call_flow.go): probes pass, and any response ends the wait.
+//     TestHungPathGetsOnlyProbes, TestSilentChatIsNoHungPath.
 //   - Gates for supposed long polls (poll_gates.go): close only beside slow pages or a queue, and
 //     widen with timely pages or without any. TestCrawlerOnAQuietPathIsNoLongPoll,
 //     TestGateOpensWithoutPages.

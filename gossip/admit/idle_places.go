@@ -11,7 +11,10 @@ import (
 // nothing from them. That many requests of the path are then light.
 //
 // A path gets few more places than it was using beside two timely pages, which bounds the harm of
-// a wrong result. A flood on the path ends them.
+// a wrong result. A flood on the path ends them. Without pages, its own calls may show the same.
+
+// sparePlaces are for clients that are between two polls.
+const sparePlaces = 2
 
 // idlePlaces counts the requests of a path that are light because they probably only wait.
 type idlePlaces struct {
@@ -75,7 +78,6 @@ func (p *pathTime) slowdownBesideCalls(seconds float64) float64 {
 func (m *Meter) assignIdlePlaces(page *Metered, seconds float64) {
 	const (
 		maxSlowdown = 1.5                          // of a timely page
-		sparePlaces = 2                            // for clients that are between two polls
 		minInterval = maxWorkSeconds * time.Second // in which a flood would have slowed the pages
 	)
 	slowdown := page.typical.slowdownBesideCalls(seconds)
@@ -95,5 +97,23 @@ func (m *Meter) assignIdlePlaces(page *Metered, seconds float64) {
 			places.all = min(places.all, open)
 		}
 		places.lastOpen = open
+	}
+}
+
+// assignPlacesToOvertaken learns from a call that has ended before so many of its path's open ones.
+// If it took its usual time, those wait for no worker, like the listeners of a chat in which a few
+// users talk. A cheap call shows nothing, because it may need no worker itself.
+func (m *Meter) assignPlacesToOvertaken(p *pathTime, seconds float64, overtaken, open int) {
+	const minSeconds, minShare = 0.1, 2.0 / 3
+	places := &p.idlePlaces
+	if !p.mayHavePolls() { // otherwise the end of a burst of polls would cancel what pages have shown
+		places.all = min(places.all, 2*p.calls.open)
+	}
+	isUsual := seconds >= max(minSeconds, p.seconds/2) && seconds <= timelySlowdown*p.seconds
+	isCrowd := overtaken >= normalConcurrency(m.slots) && float64(overtaken) >= minShare*float64(open)
+	// Light calls would undo a proven limit, and spoil a chat trial.
+	mayAssign := m.limiter.limit == 0 || (!m.limiter.hasHeld && !m.chat.isRunning())
+	if isUsual && isCrowd && mayAssign && !p.hasPages && !m.evidence.respondsToArrivals() {
+		places.all = max(places.all, overtaken+sparePlaces)
 	}
 }

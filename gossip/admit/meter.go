@@ -101,6 +101,9 @@ func (m *Meter) Configure(o MeterOptions, now time.Time) {
 	if !o.Protect {
 		m.limiter = limiter{}
 		m.admitQueued()
+		for i := range m.polls.gates {
+			m.polls.gates[i].isHung = false
+		}
 		m.openGates()
 	}
 }
@@ -168,6 +171,7 @@ func (m *Meter) Admit(r *Metered, now time.Time, job Job) bool {
 	if r.waiting {
 		m.waiting++
 	}
+	m.countCall(r, &job)
 	if r.gate != nil {
 		m.dismissStallOf(job.Class)
 		m.enterGate(r, &job)
@@ -244,11 +248,16 @@ func (m *Meter) endRequest(r *Metered, now time.Time, result node.Result, took t
 		m.polls.working--
 	}
 	m.publishLoad()
+	wasSent := true
 	if r.gate != nil {
-		if !m.leaveGate(r, result) {
-			return
-		}
-	} else if r.entry != nil && !m.leaveQueue(m.queue, r, result) {
+		wasSent = m.leaveGate(r, result)
+	} else if r.entry != nil {
+		wasSent = m.leaveQueue(m.queue, r, result)
+	}
+	if r.callPath != nil {
+		m.endCall(r, result, wasSent)
+	}
+	if !wasSent {
 		return
 	}
 	if r.path != nil {

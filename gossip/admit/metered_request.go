@@ -21,6 +21,8 @@ type Metered struct {
 	requestStart
 	meter            *Meter              // nil if there is no request
 	path, typical    *pathTime           // see pathTable.find; path is nil for a stream
+	callPath         *pathTime           // see Meter.countCall
+	earlierCalls     int                 // how many of callPath began before it
 	entry            *QueueEntry[waiter] // nil if it was not queued
 	gate             *pollGate           // nil unless it is a supposed long poll
 	visitor          uint64              // not 0 if it has passed a full gate

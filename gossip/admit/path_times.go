@@ -32,6 +32,7 @@ type pathTime struct {
 	soloSeconds   float64       // the time of the last request that found the path idle; see crowdSlowdown
 	timelyAt      time.Duration // when the last call began that ended in about its typical time
 	ownWorkers    ownWorkers
+	calls         callFlow
 	idlePlaces    idlePlaces
 	hasPages      bool // a browser has loaded it as a page
 }
@@ -49,9 +50,7 @@ func (t *pathTable) find(job *Job) (own, typical *pathTime) {
 	if job.File {
 		entries = t.files[:]
 	}
-	const ways = 4
-	first := int(uint32(job.Class) % uint32(len(entries)-ways+1))
-	own = claimEntry(entries[first:first+ways], uint32(job.Class>>32), t.keepsKnown)
+	own = claimEntry(placesOf(entries, job.Class), uint32(job.Class>>32), t.keepsKnown)
 	if own == nil {
 		return rare, rare
 	}
@@ -64,6 +63,26 @@ func (t *pathTable) find(job *Job) (own, typical *pathTime) {
 	return own, rare
 }
 
+// known returns the entry of a class that is no file, or nil if its time is not known.
+func (t *pathTable) known(class uint64) *pathTime {
+	entries := placesOf(t.pages[:], class)
+	for i := range entries {
+		if entries[i].isOf(class) && entries[i].samples >= minPathSamples {
+			return &entries[i]
+		}
+	}
+	return nil
+}
+
+func (p *pathTime) isOf(class uint64) bool { return p.key == uint32(class>>32) }
+
+// placesOf returns the entries that a class may use.
+func placesOf(entries []pathTime, class uint64) []pathTime {
+	const ways = 4
+	first := int(uint32(class) % uint32(len(entries)-ways+1))
+	return entries[first : first+ways]
+}
+
 // claimEntry returns the entry with the key. If there is none, it replaces the least used one. It
 // returns nil if all have requests in flight, or are known and must be kept.
 func claimEntry(entries []pathTime, key uint32, keepKnown bool) (least *pathTime) {
@@ -74,7 +93,7 @@ func claimEntry(entries []pathTime, key uint32, keepKnown bool) (least *pathTime
 			p.credit = min(p.credit+1, maxCredit)
 			return p
 		}
-		isKept := p.inFlight > 0 || (keepKnown && p.samples >= minPathSamples)
+		isKept := p.inFlight > 0 || p.calls.open > 0 || (keepKnown && p.samples >= minPathSamples)
 		if !isKept && (least == nil || p.credit < least.credit) {
 			least = p
 		}

@@ -30,6 +30,7 @@ type pollGate struct {
 	trial     float64 // how many more may be open in this period
 	isWork    bool    // its requests have slowed the pages, since the gates closed
 	isSuspect bool    // visitors must wait too, until the gates open
+	isHung    bool    // only probes pass, see judgeHang
 
 	calls    moments // the times, as logarithms, of this period's requests that were too short for polls
 	quickest float64 // their lowest mean of a period in seconds, since the gates closed
@@ -55,6 +56,9 @@ type pollGates struct {
 	lateAt     time.Duration // when the gates last had a reason to close
 	workedAt   time.Duration // when a request that had waited last ended too soon for a poll
 	evidence   float64       // the log-likelihood ratio of slow pages to timely ones, see weighPage
+
+	hasHung  bool // a gate may have isHung
+	probedAt time.Duration
 
 	steppedAt time.Duration
 	period    gatePeriod
@@ -103,16 +107,16 @@ func (p *pollGates) holdsBack(job *Job) bool {
 
 // isFull reports whether a further request of the path must wait.
 func (p *pollGates) isFull(g *pollGate) bool {
-	return p.isClosed && g.open+g.abandoned > int(g.idle+g.trial)
+	return g.isHung || (p.isClosed && g.open+g.abandoned > int(g.idle+g.trial))
 }
 
 // enterGate counts a request at its gate, and queues it if necessary.
 func (m *Meter) enterGate(r *Metered, job *Job) {
 	p, g := &m.polls, r.gate
 	isShort := r.typical != nil && r.typical.seconds > 0 && r.typical.seconds < minPollTime.Seconds()
-	switch {
-	case !p.isFull(g):
-	case !isShort && !g.isSuspect && p.admitVisitor(job.Visitor):
+	switch isProbe := m.judgeHang(r); {
+	case isProbe, !p.isFull(g):
+	case !g.isHung && !isShort && !g.isSuspect && p.admitVisitor(job.Visitor):
 		r.gate, r.visitor = nil, job.Visitor
 		return
 	default:
@@ -168,6 +172,9 @@ func (r *Metered) MoveToGate(job Job) {
 	r.gate, r.waiting = m.polls.find(job.Class), true
 	m.waiting++
 	if r.gate != nil {
+		if r.callPath != nil { // so many have been open beside its own timely calls
+			r.gate.idle = max(r.gate.idle, r.callPath.calls.usualOpen)
+		}
 		m.enterGate(r, &job)
 	}
 	m.admitQueued()

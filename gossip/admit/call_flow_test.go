@@ -1,0 +1,153 @@
+package admit
+
+import (
+	"math"
+	"testing"
+	"time"
+
+	"backhand/gossip/node"
+)
+
+// labCall is a request of labPoll's path while that passes for work.
+var labCall = Job{Class: labPoll.Class, Limit: math.Inf(1)}
+
+// serveCalls sends calls that take 0.5 s, so many at a time.
+func (l *meterLab) serveCalls(rounds, together int) {
+	for range rounds {
+		l.endAfter(500*time.Millisecond, node.Completed, l.start(labCall, together))
+	}
+}
+
+// pollInSilence sends a poll after each gap, and returns those that reach the origin.
+func (l *meterLab) pollInSilence(job Job, gap, total time.Duration) (sent []*Metered) {
+	for range total / gap {
+		if r := l.start(job, 1)[0]; !r.Queued() {
+			sent = append(sent, r)
+		}
+		l.wait(gap)
+	}
+	return sent
+}
+
+// newHungLab returns a meter whose calls, two per second, have had no response for 30 s.
+func newHungLab() *meterLab {
+	l := newMeterLab()
+	l.serveCalls(40, 1)
+	l.pollInSilence(labPoll, 500*time.Millisecond, 30*time.Second)
+	return l
+}
+
+func TestHungPathGetsOnlyProbes(t *testing.T) {
+	visitorsPoll := labPoll
+	visitorsPoll.Visitor = 1
+	for name, c := range map[string]struct {
+		job    Job
+		result node.Result
+		after  time.Duration
+		isOver bool
+	}{
+		"a late response": {labPoll, node.Completed, 20 * time.Second, true},
+		"a redirect":      {labPoll, node.Rejected, time.Second, true},
+		"a quick error":   {labPoll, node.Failed, 0, true},
+		"a timeout":       {labPoll, node.Failed, time.Minute, false},
+		"a departure":     {visitorsPoll, node.GaveUp, time.Second, false},
+	} {
+		l := newHungLab()
+		probes := l.pollInSilence(c.job, 500*time.Millisecond, 20*time.Second)
+		if len(probes) < 8 || len(probes) > 10 {
+			t.Fatalf("%s: %d of 40 calls reach the origin, want one in 2 s", name, len(probes))
+		}
+		if l.start(labCrawl, 1)[0].Queued() {
+			t.Errorf("%s: the polls of another path wait", name)
+		}
+		l.endAfter(c.after, c.result, probes[len(probes)-1:])
+		if l.polls.queued < 30 {
+			t.Errorf("after %s, the origin gets the whole queue at once", name)
+		}
+		l.wait(time.Minute)
+		if isOver := l.polls.queued == 0; isOver != c.isOver {
+			t.Errorf("after %s, %d calls wait", name, l.polls.queued)
+		}
+	}
+}
+
+func TestSilentChatIsNoHungPath(t *testing.T) {
+	for name, c := range map[string]struct {
+		listeners, rounds int
+		gap               time.Duration // between the polls in the silence
+	}{
+		"many listeners were there before": {200, 40, 500 * time.Millisecond},
+		"few join":                         {0, 40, 2 * time.Second},
+		"it has hardly been used":          {0, 10, 500 * time.Millisecond},
+	} {
+		l := newMeterLab()
+		l.serveCalls(5, 1)
+		l.start(labPoll, c.listeners)
+		l.serveCalls(c.rounds, 1)
+		l.pollInSilence(labPoll, c.gap, time.Minute)
+		l.start(labPoll, 3)
+		l.wantQueued(t, "if "+name, 0)
+	}
+}
+
+func TestHungPathPassesWithoutProtection(t *testing.T) {
+	l := newHungLab()
+	l.start(labPoll, 10)
+	l.Configure(MeterOptions{Slots: 2}, l.now)
+	l.start(labPoll, 10)
+	l.wantQueued(t, "without protection", 0)
+}
+
+func TestOvertakenCallsGetPlaces(t *testing.T) {
+	for name, c := range map[string]struct {
+		took time.Duration
+		want int
+	}{"a usual call": {500 * time.Millisecond, 12}, "a cheap call": {100 * time.Millisecond, 0}, "a slow call": {time.Second, 0}} {
+		l := newMeterLab()
+		l.serveCalls(40, 1)
+		listeners, places := l.start(labCall, 10), &l.paths.known(labCall.Class).idlePlaces
+		l.endAfter(c.took, node.Completed, l.start(labCall, 1))
+		if places.all != c.want {
+			t.Errorf("%s earns %d places, want %d", name, places.all, c.want)
+		}
+		l.endAfter(0, node.GaveUp, listeners)
+		l.serveCalls(1, 1)
+		if places.all != 0 {
+			t.Errorf("after %s, %d places outlast the listeners", name, places.all)
+		}
+	}
+}
+
+func TestCallsInOrderGetNoPlaces(t *testing.T) {
+	l := newMeterLab()
+	l.serveCalls(40, 1)
+	l.endAfter(500*time.Millisecond, node.Completed, l.start(labCall, 20)[:1])
+	if places := l.paths.known(labCall.Class).idlePlaces.all; places != 0 {
+		t.Errorf("the path has %d places", places)
+	}
+}
+
+// A lull of two users is a stall, which the next message ends although other polls are open by then.
+func TestTimelyCallEndsTheStallOfItsPath(t *testing.T) {
+	l := newMeterLab()
+	l.serveCalls(40, 1)
+	talkers := l.start(labCall, 2)
+	l.start(labPoll, 1)
+	l.endAfter(5*time.Second, node.Completed, talkers)
+	l.serveCalls(80, 1)
+	l.start(labPoll, 10)
+	l.wantQueued(t, "long after the lull", 0)
+}
+
+func TestQueuedPollsKeepTheNumberOfTheirPath(t *testing.T) {
+	l := newMeterLab()
+	l.serveCalls(5, 1)
+	listeners := l.start(labPoll, 20)
+	l.serveCalls(20, 1)
+	l.endAfter(0, node.GaveUp, listeners)
+	l.polls.find(labPoll.Class).idle = 0 // as after a long stall
+	for _, r := range l.start(labCall, 15) {
+		r.MoveToGate(labPoll)
+	}
+	l.wantQueued(t, "at their gate", 0)
+}

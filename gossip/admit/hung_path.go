@@ -1,0 +1,47 @@
+package admit
+
+import "time"
+
+// The calls of an application that hangs soon pass for long polls. Most applications work off every
+// request that they have got, and a busy one would never catch up. So such calls wait at their gate
+// until one is answered. New arrivals pass as probes, because the oldest calls have no time left.
+
+const (
+	// Probes are at least minProbeGap apart, and take 1/probeDivisor of the capacity at most.
+	minProbeGap  = time.Second
+	probeDivisor = 8
+)
+
+// judgeHang updates isHung for the gate of a new request, and reports whether that may probe.
+func (m *Meter) judgeHang(r *Metered) (isProbe bool) {
+	p, g, path := &m.polls, r.gate, r.callPath
+	g.isHung = m.options.Protect && path != nil && ((g.isHung && g.queue.Len() > 0) || path.hangs(m.updatedAt))
+	if !g.isHung {
+		return false
+	}
+	p.hasHung = true
+	gap := max(minProbeGap, time.Duration(probeDivisor*path.seconds/m.slots*float64(time.Second)))
+	if m.updatedAt-p.probedAt < gap {
+		return false
+	}
+	p.probedAt = m.updatedAt
+	return true
+}
+
+// releaseHungPath follows a response of the path. Its gate stays closed, and widens like any other.
+func (m *Meter) releaseHungPath(path *pathTime) {
+	p := &m.polls
+	if !p.hasHung {
+		return
+	}
+	p.hasHung = false
+	for i := range p.gates {
+		g := &p.gates[i]
+		if g.isHung && path.isOf(g.class) {
+			m.closeGates()
+			g.isHung, g.idle, g.abandoned, p.closedBy = false, path.calls.usualOpen, 0, 0
+			m.admitAtGate(g)
+		}
+		p.hasHung = p.hasHung || g.isHung
+	}
+}
