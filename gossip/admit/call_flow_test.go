@@ -90,6 +90,27 @@ func TestSilentChatIsNoHungPath(t *testing.T) {
 	}
 }
 
+func TestSlowCallsAreNoHungPath(t *testing.T) {
+	l := newMeterLab()
+	for range 40 {
+		l.endAfter(3*time.Second, node.Completed, l.start(labCall, 1))
+	}
+	l.pollInSilence(labPoll, 500*time.Millisecond, time.Minute)
+	l.wantQueued(t, "on a path that was never quick", 0)
+}
+
+// Neither a pause of the arrivals nor a scanner on other paths ends the wait.
+func TestHungPathStaysHungWhileCallsWait(t *testing.T) {
+	l := newHungLab()
+	for i := range uint64(10_000) {
+		l.endAfter(0, node.Rejected, l.start(Job{Class: node.Mix(100 + i), Limit: math.Inf(1)}, 1))
+	}
+	l.start(labPoll, 10)
+	l.wait(time.Minute)
+	l.start(labPoll, 10)
+	l.wantQueued(t, "beside two probes", 18)
+}
+
 func TestHungPathPassesWithoutProtection(t *testing.T) {
 	l := newHungLab()
 	l.start(labPoll, 10)
@@ -118,12 +139,24 @@ func TestOvertakenCallsGetPlaces(t *testing.T) {
 	}
 }
 
-func TestCallsInOrderGetNoPlaces(t *testing.T) {
-	l := newMeterLab()
-	l.serveCalls(40, 1)
-	l.endAfter(500*time.Millisecond, node.Completed, l.start(labCall, 20)[:1])
-	if places := l.paths.known(labCall.Class).idlePlaces.all; places != 0 {
-		t.Errorf("the path has %d places", places)
+func TestWorkGetsNoPlaces(t *testing.T) {
+	for name, pick := range map[string]func(l *meterLab, open []*Metered) []*Metered{
+		"the oldest call ends": func(_ *meterLab, open []*Metered) []*Metered { return open[:1] },
+		"browsers load it as a page": func(l *meterLab, open []*Metered) []*Metered {
+			l.start(Job{Class: labCall.Class, Limit: math.Inf(1), Page: true}, 1)
+			return open[19:]
+		},
+		"a limit has held": func(l *meterLab, open []*Metered) []*Metered {
+			l.limiter.hold(20, round{}, l.updatedAt, holdPeriod)
+			return open[19:]
+		},
+	} {
+		l := newMeterLab()
+		l.serveCalls(40, 1)
+		l.endAfter(500*time.Millisecond, node.Completed, pick(l, l.start(labCall, 20)))
+		if places := l.paths.known(labCall.Class).idlePlaces.all; places != 0 {
+			t.Errorf("if %s, the path has %d places", name, places)
+		}
 	}
 }
 
@@ -133,10 +166,12 @@ func TestTimelyCallEndsTheStallOfItsPath(t *testing.T) {
 	l.serveCalls(40, 1)
 	talkers := l.start(labCall, 2)
 	l.start(labPoll, 1)
+	l.polls.find(labPoll.Class).idle = 20 // so its gate holds nothing back
 	l.endAfter(5*time.Second, node.Completed, talkers)
 	l.serveCalls(80, 1)
-	l.start(labPoll, 10)
-	l.wantQueued(t, "long after the lull", 0)
+	if l.polls.isClosed {
+		t.Error("the gates are closed long after the lull")
+	}
 }
 
 func TestQueuedPollsKeepTheNumberOfTheirPath(t *testing.T) {
