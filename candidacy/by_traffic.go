@@ -56,8 +56,8 @@ func byTraffic() Spec {
 			"its active requests with every response, and this host adds the requests that it has " +
 			"sent since. Members that tie take turns, but if clients are spread over the members' " +
 			"hosts, most requests stay on their host while it has spare capacity. A member that is " +
-			"slower than its farm, or implausibly quick, counts as busier. Other work on a " +
-			"member's host takes away its share of the capacity.\n\n" +
+			"slower than its farm, or implausibly quick, counts as busier. Other work on its " +
+			"host reduces its capacity.\n\n" +
 			"- A (0 to 1, default 0.75) is the slope of the cost below capacity.\n" +
 			"- G (at least 1, default 3) is the exponent of the cost above capacity.\n" +
 			"- WEIGHT (at least 1) is the number of requests that each of this host's requests " +

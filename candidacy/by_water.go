@@ -17,7 +17,7 @@ func byWater() Spec {
 			"the farm will reach in H beats (default 1). The weight is `max(0, c*mu*(L + " +
 			"Lambda*H*T) - n)`.\n\n" +
 			"- `c` is the member's capacity and `n` is its in-flight requests.\n" +
-			"- `mu` is the requests per second that one busy slot completes.\n" +
+			"- `mu` is its speed, as in `byCapacity`.\n" +
 			"- `L` is the level: the farm's in-flight requests divided by its maximum " +
 			"throughput.\n" +
 			"- `Lambda` is the farm's arrival rate divided by its maximum throughput.\n" +

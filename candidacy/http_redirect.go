@@ -24,7 +24,7 @@ func httpRedirectToIP() Spec {
 func httpRedirectToName() Spec {
 	return Spec{
 		Name: "HTTPRedirectToName", Usage: "HTTPRedirectToName [FORMAT]",
-		Doc: "Redirects the client (302) to the chosen member's host name instead of proxying. " +
+		Doc: "Is like `HTTPRedirectToIP`, with the member's host name. " +
 			"FORMAT (default `%S`) builds the name:\n\n" +
 			"- `%S` is the member's name and `%H` is the request's host.\n" +
 			"- `%2S` omits the first two parts of the name and `%-2S` the last two. `%H` works " +
@@ -32,9 +32,8 @@ func httpRedirectToName() Spec {
 			"- Other characters are copied.\n\n" +
 			"For the member www-1.datacenter-3.provider.net and the host www.client.com, " +
 			"`%-2S.%1H` gives www-1.datacenter-3.client.com.\n\n" +
-			"The URL has the member's scheme, and its port unless that is the scheme's default. " +
-			"FORMAT can set another port: `%S:8080`. If the result is not a valid host name, the " +
-			"request is proxied. This step does not change the candidates.",
+			"FORMAT can set a port: `%S:8080`. If the result is not a valid host name, the " +
+			"request is proxied.",
 		Source:  sourceAnnouncement + "; the FORMAT syntax is not confirmed by that source",
 		Example: "HTTPRedirectToName %-2S.%1H",
 		Make:    makeHTTPRedirectToName,
