@@ -22,16 +22,22 @@ type callFlow struct {
 	timelyAt, answeredAt time.Duration
 }
 
+// minTimelyCalls is how many timely responses show the usual flow of a path.
+const minTimelyCalls = 16
+
+func (p *pathTime) isQuickWork() bool {
+	return p.calls.timely >= minTimelyCalls && p.seconds <= maxWorkSeconds
+}
+
 // hangs reports whether the path was quick work, and has stopped responding.
 func (p *pathTime) hangs(now time.Duration) bool {
 	const (
-		minTimely  = 16
 		minSilence = 30 * time.Second
 		minGrowth  = 3   // of the open calls
 		minRate    = 0.5 // of the arrivals, relative to the usual responses
 	)
 	c := &p.calls
-	return c.timely >= minTimely && p.seconds <= maxWorkSeconds && now-c.answeredAt >= minSilence &&
+	return p.isQuickWork() && now-c.answeredAt >= minSilence &&
 		float64(c.open) >= minGrowth*c.usualOpen && float64(c.arrivals)*c.usualGap >= minRate*(now-c.timelyAt).Seconds()
 }
 
@@ -65,7 +71,7 @@ func (m *Meter) endCall(r *Metered, result node.Result, wasSent bool) {
 	c.answeredAt = now
 	if isTimely && result == node.Completed {
 		c.usualOpen += (float64(atOrigin+1) - c.usualOpen) / openMemory
-		if c.timelyAt > 0 {
+		if c.timelyAt != 0 {
 			c.timely = min(c.timely+1, gapMemory)
 			c.usualGap += ((now - c.timelyAt).Seconds() - c.usualGap) / c.timely
 		}

@@ -99,16 +99,32 @@ func TestSlowCallsAreNoHungPath(t *testing.T) {
 	l.wantQueued(t, "on a path that was never quick", 0)
 }
 
-// Neither a pause of the arrivals nor a scanner on other paths ends the wait.
-func TestHungPathStaysHungWhileCallsWait(t *testing.T) {
+// A crowd that has joined a silent chat arrives as often as a hung API's calls, but not for long.
+func TestHungPathIsReleasedWhenFewCallsArrive(t *testing.T) {
+	l := newHungLab()
+	l.start(labPoll, 10)
+	l.pollInSilence(labPoll, 10*time.Second, 2*time.Minute)
+	l.wantQueued(t, "after two quiet minutes", 0)
+}
+
+func TestUpgradeKeepsAPathHung(t *testing.T) {
+	state := newHungLab().State()
+	l := &meterLab{NewMeter(2, at(0)), at(0)}
+	l.Configure(MeterOptions{Slots: 2, Protect: true}, l.now)
+	state.Silent = append(state.Silent, SilentPath{Index: 1000, Seconds: 1})
+	l.Restore(state)
+	if sent := len(l.pollInSilence(labPoll, 500*time.Millisecond, 20*time.Second)); sent > 13 {
+		t.Errorf("%d of 40 calls reach the origin", sent)
+	}
+}
+
+func TestScannerDoesNotDisplaceAHungPath(t *testing.T) {
 	l := newHungLab()
 	for i := range uint64(10_000) {
 		l.endAfter(0, node.Rejected, l.start(Job{Class: node.Mix(100 + i), Limit: math.Inf(1)}, 1))
 	}
 	l.start(labPoll, 10)
-	l.wait(time.Minute)
-	l.start(labPoll, 10)
-	l.wantQueued(t, "beside two probes", 18)
+	l.wantQueued(t, "beside a probe", 9)
 }
 
 func TestHungPathPassesWithoutProtection(t *testing.T) {

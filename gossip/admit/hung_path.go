@@ -15,11 +15,11 @@ const (
 // judgeHang updates isHung for the gate of a new request, and reports whether that may probe.
 func (m *Meter) judgeHang(r *Metered) (isProbe bool) {
 	p, g, path := &m.polls, r.gate, r.callPath
-	g.isHung = m.options.Protect && path != nil && ((g.isHung && g.queue.Len() > 0) || path.hangs(m.updatedAt))
-	if !g.isHung {
+	if path == nil || !m.options.Protect || !path.hangs(m.updatedAt) {
+		m.releaseHungGate(g, path)
 		return false
 	}
-	p.hasHung = true
+	g.isHung, p.hasHung = true, true
 	gap := max(minProbeGap, time.Duration(probeDivisor*path.seconds/m.slots*float64(time.Second)))
 	if m.updatedAt-p.probedAt < gap {
 		return false
@@ -28,7 +28,7 @@ func (m *Meter) judgeHang(r *Metered) (isProbe bool) {
 	return true
 }
 
-// releaseHungPath follows a response of the path. Its gate stays closed, and widens like any other.
+// releaseHungPath follows a response of the path.
 func (m *Meter) releaseHungPath(path *pathTime) {
 	p := &m.polls
 	if !p.hasHung {
@@ -37,11 +37,22 @@ func (m *Meter) releaseHungPath(path *pathTime) {
 	p.hasHung = false
 	for i := range p.gates {
 		g := &p.gates[i]
-		if g.isHung && path.isOf(g.class) {
-			m.closeGates()
-			g.isHung, g.idle, g.abandoned, p.closedBy = false, path.calls.usualOpen, 0, 0
-			m.admitAtGate(g)
+		if path.isOf(g.class) {
+			m.releaseHungGate(g, path)
 		}
 		p.hasHung = p.hasHung || g.isHung
 	}
+}
+
+// releaseHungGate ends isHung. The gate stays closed, and widens like any other. path may be nil.
+func (m *Meter) releaseHungGate(g *pollGate, path *pathTime) {
+	if !g.isHung {
+		return
+	}
+	m.closeGates()
+	g.isHung, g.idle, g.abandoned, m.polls.closedBy = false, 0, 0, 0
+	if path != nil {
+		g.idle = path.calls.usualOpen
+	}
+	m.admitAtGate(g)
 }
