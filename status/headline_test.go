@@ -93,3 +93,24 @@ func TestSilentHostDoesNotGetTheAdviceForAnOverload(t *testing.T) {
 		t.Errorf("got %+v", c)
 	}
 }
+
+func TestQueuesThatStandStillAreAHang(t *testing.T) {
+	for name, c := range map[string]struct {
+		stuck, seconds int
+		completions    float64
+		hangs          bool
+	}{
+		"all members":    {2, 25, 0, true},
+		"one member":     {1, 25, 0, false},
+		"a short pause":  {2, 15, 0, false},
+		"a moving queue": {2, 25, 1, false},
+	} {
+		s := NewSimCluster(2).Advance(2)
+		for _, n := range s.Nodes[1:][:c.stuck] {
+			n.Services[0].Queued, n.Services[0].Completions = 50, c.completions
+		}
+		if got := s.Advance(c.seconds).View().Verdict.Text; strings.Contains(got, "hanging") != c.hangs {
+			t.Errorf("%s: got %q", name, got)
+		}
+	}
+}

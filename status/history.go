@@ -101,10 +101,11 @@ type memberHistory struct {
 
 	condition      Condition
 	conditionSince time.Time
-	lostAt         time.Time // the last sample that began with the condition Lost
-	completedAt    time.Time // the last sample whose beat shows a completed request
-	wasDead        bool      // at the last sample, it was dead or repaired; see memberStatus
-	incident       *incident // the most recent incident, if any
+	lostAt         time.Time     // the last sample that began with the condition Lost
+	completedAt    time.Time     // the last sample whose beat shows a completed request
+	stuckFor       time.Duration // how long its beats have shown a queue, and no completed request
+	wasDead        bool          // at the last sample, it was dead or repaired; see memberStatus
+	incident       *incident     // the most recent incident, if any
 }
 
 // slidingWindow is a ring buffer of the samples within rateWindow.
@@ -281,6 +282,10 @@ func (h *History) recordMemberLoad(m *memberStatus, seconds float64, ahead int) 
 	}
 	if s := m.member.Service; s != nil && (p.served.advanceTo(s.Served) > 0 || s.Completions > 0) {
 		p.completedAt = h.lastSampleAt
+	}
+	p.stuckFor += sampleInterval
+	if s := m.member.Service; s == nil || s.Queued == 0 || s.Completions > 0 {
+		p.stuckFor = 0
 	}
 	if m.farmStatus != nil && m.member.Answers() && !m.hasOutdatedLoad() && m.farmStatus.spell == nil {
 		p.recordWorkers(m.member.Service, h.lastSampleAt)

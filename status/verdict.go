@@ -482,6 +482,16 @@ func (f *farmStatus) isOverloaded() bool {
 	})
 }
 
+// minStuckTime is how long a queue must stand still to show a hang.
+const minStuckTime = 20 * time.Second
+
+// isStuck reports whether the farm has members in service, and the queues of all stand still.
+func (f *farmStatus) isStuck() bool {
+	isStuck := func(m *memberStatus) bool { return m.history != nil && m.history.stuckFor >= minStuckTime }
+	return slices.ContainsFunc(f.members, func(m *memberStatus) bool { return m.canServe() && isStuck(m) }) &&
+		!slices.ContainsFunc(f.members, func(m *memberStatus) bool { return m.canServe() && !isStuck(m) })
+}
+
 // describeHang returns the evidence that a farm hangs, or "", and the wait that it proves. No
 // errors reveal a hang until requests time out.
 func (cs *clusterStatus) describeHang(f *farmStatus) (evidence string, waited time.Duration) {
@@ -496,6 +506,8 @@ func (cs *clusterStatus) describeHang(f *farmStatus) (evidence string, waited ti
 	case f.traffic.Requests == 0 && f.utilization != nil && *f.utilization > fullThreshold &&
 		baselineMedian(cs.history.farmPoints[f.name], func(p historyPoint) float32 { return p.requests }) >= minSignificantRate:
 		return "all slots are in use", rateWindow
+	case f.isStuck(): // after an upgrade, no front knows how long these requests usually take
+		return "requests are queued, and none completes", minStuckTime
 	}
 	return "", 0
 }
