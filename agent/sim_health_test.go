@@ -406,3 +406,26 @@ func TestStaticFilesDoNotHideAHungLastResort(t *testing.T) {
 		s.fronts[0].wantVerdict(finding.LevelErrors, "web is down")
 	})
 }
+
+// An agent waits only 3 s for its first check, also after an upgrade or a change of [[serve]].
+func TestSlowFirstCheckRefusesNobody(t *testing.T) {
+	for _, l := range []siteLayout{{identical: true, members: 1}, {identical: true, members: 2}, {fronts: 2, members: 1}} {
+		l.check, l.checkTimeout = true, 10*time.Second
+		simulateSite(t, l, func(s *simSite) {
+			s.setRule(func(r *http.Request) int {
+				if r.URL.Path == "/health" {
+					time.Sleep(5 * time.Second)
+				}
+				return 0
+			})
+			s.startTraffic(s.fronts[0], "/")
+			for _, h := range s.members {
+				h.reload(strings.Replace(h.settings, "'10s'", "'11s'", 1))
+			}
+			time.Sleep(20 * time.Second)
+			if n := s.failures.Load(); n > 0 {
+				s.errorf("%d requests failed", n)
+			}
+		})
+	}
+}

@@ -137,7 +137,7 @@ func New(cfg Config) (*Origin, error) {
 			return nil, err
 		}
 	}
-	o.health.Store(&health{reason: NotChecked})
+	o.health.Store(&health{reason: node.NotChecked})
 	return o, nil
 }
 
@@ -163,9 +163,6 @@ func buildCheckURL(origin *url.URL, path string) (*url.URL, error) {
 	u.Fragment = ""
 	return &u, nil
 }
-
-// NotChecked is the reason that Ready returns before the first check.
-const NotChecked = "not checked yet"
 
 // Ready reports whether the origin is up and, if not, a reason of at most node.MaxWhy bytes.
 func (o *Origin) Ready() (ready bool, reason string) {

@@ -53,6 +53,12 @@ const (
 	reasonExcluded    = " (not in check_status)" // follows a 4xx status of a static server
 )
 
+// NotChecked is the reason of an origin whose first health check has not ended.
+const NotChecked = "not checked yet"
+
+// awaitsAnswer is NoAnswer, but includes a first check that is slow, as after an upgrade under load.
+func awaitsAnswer(reason string) bool { return reason == NotChecked || NoAnswer(reason) }
+
 // NoAnswer reports whether a health check's failure reason is a failed connection or a timeout, in
 // which case the check itself may be at fault.
 func NoAnswer(reason string) bool {
@@ -106,7 +112,7 @@ func showsMaintenance(reason string) bool {
 func (m *Member) checkFailure() (reason string, noAnswer bool) {
 	switch {
 	case m.Node != nil && m.Node.State == Up && !m.Service.Ready:
-		return m.Service.Why, NoAnswer(m.Service.Why)
+		return m.Service.Why, awaitsAnswer(m.Service.Why)
 	case m.Node != nil, m.Physical == nil:
 		return "", false
 	}

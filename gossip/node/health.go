@@ -103,7 +103,7 @@ func (m *Member) Health(now time.Time) Health {
 	}
 	if (m.Service != nil && !m.Service.Ready && !m.Service.isDrained()) || (m.Physical != nil && m.Physical.Standing.Down) {
 		h.Faults |= FaultCheck
-		h.NoAnswer = (m.Service != nil && NoAnswer(m.Service.Why)) || (m.Physical != nil && m.Physical.Standing.NoAnswer)
+		h.NoAnswer = (m.Service != nil && awaitsAnswer(m.Service.Why)) || (m.Physical != nil && m.Physical.Standing.NoAnswer)
 	}
 	if m.Live.Unreachable(now) || m.Contact() == ContactFailed {
 		h.Faults |= FaultUnreachable

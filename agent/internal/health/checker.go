@@ -274,7 +274,7 @@ func (cs *Checker) startCheck(m *monitoredMember, addr string, urgent bool) {
 		pacer.run(ctx, m.key.check, urgent, func() (down bool) {
 			origin.Probe(ctx)
 			_, reason := origin.Ready() // empty if healthy
-			if ctx.Err() != nil || reason == healthcheck.NotChecked {
+			if ctx.Err() != nil || reason == node.NotChecked {
 				return false
 			}
 			if m.key.check.Status != (config.StatusSet{}) {

@@ -316,14 +316,14 @@ func (s *Origin) logHealth(svc *node.Service, log *slog.Logger) {
 		s.healthErrLog.Record(log, down, nil)
 		s.statusErrLog.Record(log, "cannot read status_url; the number of busy workers is unknown",
 			s.Health.StatusError())
-	case svc.Why != healthcheck.NotChecked: // the status page is not read while it is down
+	case svc.Why != node.NotChecked: // the status page is not read while it is down
 		s.healthErrLog.Record(log, down, errors.New(svc.Why))
 	}
 }
 
 // probeNewOrigins checks each new origin once and waits, so that the first beat and the first
 // request see its health. A long check_timeout must not delay a start or an upgrade, so a slow
-// origin stays down until its next check.
+// origin is only a last resort until its next check.
 func probeNewOrigins(ctx context.Context, serves []*Origin) {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()

@@ -112,7 +112,7 @@ func findRegression(ctx context.Context, before, after preflightChecks) string {
 	reason, oldReason := after.run(ctx), <-result
 	isRateLimited := func(reason string) bool { return strings.HasSuffix(reason, ": 429") }
 	switch {
-	case reason == healthcheck.NotChecked, isRateLimited(reason): // the preflight itself may be the cause
+	case reason == node.NotChecked, isRateLimited(reason): // the preflight itself may be the cause
 	case oldReason == "", isRateLimited(oldReason) && node.NoAnswer(reason):
 		return reason
 	}
