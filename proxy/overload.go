@@ -234,6 +234,7 @@ func completesRequests(m *node.Member, now time.Time) bool {
 
 func overloadRemedy(s overload.Summary, site *site) string {
 	switch {
+	case s.HotURL() != "" && s.IsPersonal(): // neither a copy nor a cache would help
 	case s.HotURL() != "" && s.HasOneNetwork():
 		return "ban those clients if they are unwanted, or cache " + s.HotURL() + ` (see "Caching with nginx" in applications.md)`
 	case s.HotURL() != "" && site.hasCopies:

@@ -206,6 +206,11 @@ func (s Summary) HotURL() string {
 	return human.Printable(s.url.group.host + human.RedactPath(s.url.group.path))
 }
 
+// IsPersonal reports whether most of the waiting is for calls with credentials, which get no copy.
+func (s Summary) IsPersonal() bool {
+	return s.kind.isMajority() && s.kind.group.HasCredentials && !s.kind.group.IsNavigation
+}
+
 // Heaviest names the heaviest group, or returns "" if there is no overload.
 func (s Summary) Heaviest() string {
 	const most = "most of the waiting requests "

@@ -95,6 +95,19 @@ func TestHotURL(t *testing.T) {
 	}
 }
 
+func TestOnlyCallsWithCredentialsArePersonal(t *testing.T) {
+	for kind, want := range map[Kind]bool{{HasCredentials: true}: true, {HasCredentials: true, IsNavigation: true}: false, {}: false} {
+		var tracker Tracker
+		now := time.Now()
+		for range 20 {
+			tracker.Record(now, "web", Request{Source: Source{Kind: kind}, Wait: time.Second})
+		}
+		if got := tracker.Summarize(now, "web").IsPersonal(); got != want {
+			t.Errorf("%+v: got %t", kind, got)
+		}
+	}
+}
+
 func FuzzClassifyReferer(f *testing.F) {
 	for _, rest := range []string{"a.test", "a.test:8443/x", "a.test.example/", "b.test/?from=a.test"} {
 		f.Add(rest)
