@@ -30,6 +30,7 @@ func (at *attempt) admitAtOrigin() bool {
 func (at *attempt) job() admit.Job {
 	job := admit.Job{Class: at.x.endpointKey(), Limit: math.Inf(1), Stream: at.isStream, Pinned: at.pinned}
 	job.File, job.Page = at.class.IsFile(), at.x.isPageLoad()
+	job.Write = !isSafeMethod(at.x.outcome.Method)
 	job.Poll = at.isStream && !at.x.isDeclaredStream()
 	if at.x.query != "" { // the search /?s=x costs more than /, and misses page caches
 		job.Class, job.Search = node.Mix(job.Class), isAnonymousGet(&at.x.req)

@@ -107,6 +107,39 @@ func TestHungPathIsReleasedWhenFewCallsArrive(t *testing.T) {
 	l.wantQueued(t, "after two quiet minutes", 0)
 }
 
+// A hung application answers no write in time either, but a silent chat takes a message.
+func TestTimelyWriteEndsAHang(t *testing.T) {
+	read := labWrite
+	read.Write = false
+	for name, c := range map[string]struct {
+		job    Job
+		took   time.Duration
+		result node.Result
+		want   int
+	}{
+		"a write":        {labWrite, 100 * time.Millisecond, node.Completed, 0},
+		"a slow write":   {labWrite, 5 * time.Second, node.Completed, 19},
+		"a failed write": {labWrite, 100 * time.Millisecond, node.Failed, 19},
+		"a read":         {read, 100 * time.Millisecond, node.Completed, 19},
+	} {
+		l := newHungLab()
+		l.start(labPoll, 20)
+		l.endAfter(c.took, c.result, l.start(c.job, 1))
+		l.wantQueued(t, "after "+name, c.want)
+	}
+}
+
+// The application has worked off its backlog, and must not get the next one at once.
+func TestWriteThatOvertakesNoProbeEndsNoHang(t *testing.T) {
+	l := newMeterLab()
+	l.serveCalls(40, 1)
+	sent := l.pollInSilence(labPoll, 500*time.Millisecond, time.Minute)
+	l.endAfter(0, node.GaveUp, sent)
+	queued := l.polls.queued
+	l.sendWrite()
+	l.wantQueued(t, "after a write", queued)
+}
+
 func TestUpgradeKeepsAPathHung(t *testing.T) {
 	state := newHungLab().State()
 	l := &meterLab{NewMeter(2, at(0)), at(0)}

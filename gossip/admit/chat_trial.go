@@ -53,6 +53,13 @@ func (m *Meter) startChatTrial() {
 	}
 }
 
+// recordWrite lets a write that passes the queue stand for a release, since it may bring a message.
+func (c *chatTrial) recordWrite(now time.Duration) {
+	if c.isRunning() && now-c.respondedAt > c.pause {
+		c.releasedAt, c.respondedAt, c.isAwaited = now, now, true
+	}
+}
+
 // recordResponse scores the response to r.
 func (c *chatTrial) recordResponse(now time.Duration, r *Metered) {
 	if !c.isRunning() || r.isPage || r.isFile || (c.isAwaited && r.startedAt >= c.releasedAt) {

@@ -1,6 +1,7 @@
 package admit
 
 import (
+	"math"
 	"testing"
 	"time"
 
@@ -208,5 +209,60 @@ func TestLimitOnStreamsHasNoChatTrial(t *testing.T) {
 	m.startLimit(minLimit, reasonFarmQueues)
 	if m.chat.isRunning() {
 		t.Error("a trial has begun")
+	}
+}
+
+// labWrite is a request that needs so little time that it passes any limit.
+var labWrite = Job{Class: node.Mix(4), Limit: math.Inf(1), Write: true}
+
+// newTrialLab returns a meter whose limit has just begun, and the calls at its origin.
+func newTrialLab() (*meterLab, []*Metered) {
+	l := newMeterLab()
+	for range 10 {
+		l.sendWrite()
+	}
+	l.serveCalls(40, 1)
+	open := l.start(labCall, 20)
+	l.startLimit(minLimit, reasonSaturated)
+	return l, open
+}
+
+func (l *meterLab) sendWrite() {
+	r := l.start(labWrite, 1)[0]
+	l.now = l.now.Add(time.Millisecond)
+	r.End(l.now, node.Completed, time.Millisecond, false)
+}
+
+// No poll is queued yet, so the trial has nothing to release.
+func TestMessagesThatPassTheQueueShowAChat(t *testing.T) {
+	l, open := newTrialLab()
+	for range chatScore {
+		l.wait(3 * time.Second)
+		l.sendWrite()
+		l.endAfter(100*time.Millisecond, node.Completed, open[:2])
+		open = open[2:]
+	}
+	l.wait(100 * time.Millisecond)
+	if l.limiter.limit != 0 {
+		t.Errorf("the limit is %d", l.limiter.limit)
+	}
+}
+
+// An overloaded API may answer beacons at once, whatever its other calls wait for.
+func TestWorkBesideBeaconsIsNoChat(t *testing.T) {
+	for interval := 1; interval < 20; interval++ { // in tenths of a second
+		l, open := newTrialLab()
+		l.start(labCall, 100)
+		for step := 1; l.chat.isRunning() && len(open) > 0; step++ {
+			l.wait(100 * time.Millisecond)
+			l.sendWrite()
+			if step%interval == 0 {
+				l.endAfter(0, node.Completed, open[:1])
+				open = open[1:]
+			}
+			if l.limiter.limit == 0 {
+				t.Fatalf("responses every %d00 ms ended the limit", interval)
+			}
+		}
 	}
 }

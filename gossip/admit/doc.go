@@ -14,8 +14,8 @@
 //   - Calls that only wait (idle_places.go): two more places than were open beside two timely
 //     pages, or than a usual call has overtaken. TestLongPollsHideNoCrawler,
 //     TestOvertakenCallsGetPlaces.
-//   - Paths that hang (hung_path.go, call_flow.go): probes pass, and any response ends the wait.
-//     TestHungPathGetsOnlyProbes, TestSilentChatIsNoHungPath.
+//   - Paths that hang (hung_path.go, call_flow.go): probes pass, and a response or a timely write
+//     ends the wait. TestHungPathGetsOnlyProbes, TestSilentChatIsNoHungPath.
 //   - Gates for supposed long polls (poll_gates.go): close only beside slow pages or a queue, and
 //     widen with timely pages or without any. TestCrawlerOnAQuietPathIsNoLongPoll,
 //     TestGateOpensWithoutPages.

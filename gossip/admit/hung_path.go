@@ -56,3 +56,15 @@ func (m *Meter) releaseHungGate(g *pollGate, path *pathTime) {
 	}
 	m.admitAtGate(g)
 }
+
+// dismissHangs follows a write that has ended in time. It has overtaken any open probe, which thus
+// waits for no worker. The write may be a chat message, so all calls of that path pass at once.
+func (m *Meter) dismissHangs() {
+	for i := range m.polls.gates {
+		g := &m.polls.gates[i]
+		if path := m.paths.known(g.class); g.isHung && g.open > 0 && path != nil {
+			path.calls.usualOpen = float64(path.calls.open)
+			m.releaseHungGate(g, path)
+		}
+	}
+}

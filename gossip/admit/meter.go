@@ -143,6 +143,7 @@ type Job struct {
 	Pinned bool    // it could not have gone to another member
 	File   bool    // its path is that of a static file
 	Page   bool    // a browser's navigation, which is never a long poll
+	Write  bool    // its method is not safe, so no cache can answer it
 	Search bool    // an anonymous GET with a query, which goes last in a queue if it is costly
 
 	// Visitor identifies the address of a client that is known to use the site. It is 0 for others.
@@ -161,6 +162,7 @@ func (m *Meter) Admit(r *Metered, now time.Time, job Job) bool {
 		return false
 	}
 	*r = Metered{meter: m, pinned: job.Pinned, waiting: job.Stream, isFile: job.File, isPage: job.Page, marks: m.marks}
+	r.isWrite = job.Write
 	r.requestStart = requestStart{m.updatedAt, m.working() + 1, m.polls.working, m.ended}
 	m.firstRequestAt = cmp.Or(m.firstRequestAt, m.updatedAt)
 	if job.Poll || (!job.Stream && !job.Page && !job.File && m.polls.holdsBack(&job)) {
@@ -172,6 +174,9 @@ func (m *Meter) Admit(r *Metered, now time.Time, job Job) bool {
 		m.waiting++
 	}
 	m.countCall(r, &job)
+	if job.Write && !r.Queued() {
+		m.chat.recordWrite(m.updatedAt)
+	}
 	if r.gate != nil {
 		m.dismissStallOf(job.Class)
 		m.enterGate(r, &job)

@@ -21,6 +21,9 @@ func (m *Meter) recordWork(r *Metered, result node.Result) {
 	if r.judgesGates() && !r.waiting && !r.waitedLong {
 		m.recordPageBesidePolls(r, result)
 	}
+	if m.polls.hasHung && r.isWrite && result == node.Completed && took <= lateAfter(r.typical).Seconds() {
+		m.dismissHangs()
+	}
 	switch typical := r.typical.seconds; {
 	case r.light:
 	case r.typical.isCacheHit(took):

@@ -28,6 +28,7 @@ type Metered struct {
 	visitor          uint64              // not 0 if it has passed a full gate
 	pinned, waiting  bool
 	isFile, isPage   bool
+	isWrite          bool
 	light, mayBePoll bool
 	hasIdlePlace     bool   // it is light only because of path.idlePlaces
 	hasOwnWorker     bool   // it is light only because of typical.ownWorkers
