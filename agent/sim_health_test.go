@@ -407,25 +407,55 @@ func TestStaticFilesDoNotHideAHungLastResort(t *testing.T) {
 	})
 }
 
-// An agent waits only 3 s for its first check, also after an upgrade or a change of [[serve]].
-func TestSlowFirstCheckRefusesNobody(t *testing.T) {
+// slowCheckedSite starts a site whose checks come to take 5 s. An agent waits only 3 s for its first.
+func slowCheckedSite(c *simCluster, l siteLayout, status int) *simSite {
+	l.check, l.checkTimeout = true, 10*time.Second
+	s := c.startSite(l)
+	s.setRule(func(r *http.Request) int {
+		if r.URL.Path != "/health" {
+			return 0
+		}
+		time.Sleep(5 * time.Second)
+		return status
+	})
+	return s
+}
+
+func (h *simHost) changeCheckTimeout() { h.reload(strings.Replace(h.settings, "'10s'", "'11s'", 1)) }
+
+func TestSlowCheckKeepsAChangedOriginInService(t *testing.T) {
 	for _, l := range []siteLayout{{identical: true, members: 1}, {identical: true, members: 2}, {fronts: 2, members: 1}} {
-		l.check, l.checkTimeout = true, 10*time.Second
-		simulateSite(t, l, func(s *simSite) {
-			s.setRule(func(r *http.Request) int {
-				if r.URL.Path == "/health" {
-					time.Sleep(5 * time.Second)
-				}
-				return 0
-			})
+		simulate(t, 1, func(c *simCluster) {
+			s := slowCheckedSite(c, l, http.StatusOK)
 			s.startTraffic(s.fronts[0], "/")
 			for _, h := range s.members {
-				h.reload(strings.Replace(h.settings, "'10s'", "'11s'", 1))
+				h.changeCheckTimeout()
 			}
-			time.Sleep(20 * time.Second)
-			if n := s.failures.Load(); n > 0 {
-				s.errorf("%d requests failed", n)
+			for range 20 {
+				time.Sleep(time.Second)
+				if h := s.fronts[0].healthOf(s.members[0]); h.Has(node.FaultCheck) || s.failures.Load() > 0 {
+					t.Fatalf("the member's health is %+v, and %d requests have failed", h, s.failures.Load())
+				}
 			}
 		})
 	}
+}
+
+func TestSlowFirstCheckStillDecides(t *testing.T) {
+	simulate(t, 1, func(c *simCluster) {
+		s := slowCheckedSite(c, twoMembers, http.StatusInternalServerError)
+		s.members[0].changeCheckTimeout()
+		s.waitFor(9*time.Second, "a failed check", func() bool { return s.fronts[0].healthOf(s.members[0]).Has(node.FaultCheck) })
+	})
+}
+
+func TestUncheckedMemberIsALastResort(t *testing.T) {
+	simulate(t, 1, func(c *simCluster) {
+		s := slowCheckedSite(c, siteLayout{identical: true, members: 1}, http.StatusOK)
+		s.members[0].stop()
+		s.members[0].start()
+		if status, body := s.visitor.get(s.fronts[0], "/"); status != http.StatusOK {
+			t.Errorf("got %d %q", status, body)
+		}
+	})
 }

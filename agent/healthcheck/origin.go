@@ -164,6 +164,15 @@ func buildCheckURL(origin *url.URL, path string) (*url.URL, error) {
 	return &u, nil
 }
 
+// AssumeReady makes the origin ready until its first check ends, unless that has happened.
+func (o *Origin) AssumeReady() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.health.Load().reason == node.NotChecked {
+		o.health.Store(&health{ready: true})
+	}
+}
+
 // Ready reports whether the origin is up and, if not, a reason of at most node.MaxWhy bytes.
 func (o *Origin) Ready() (ready bool, reason string) {
 	h := o.health.Load()
@@ -331,16 +340,16 @@ func (o *Origin) recordCheck(r checkResult) {
 // updateHealth applies change to the counter under the lock and publishes the resulting state.
 func (o *Origin) updateHealth(change func() (flipped bool), r checkResult) {
 	o.mu.Lock()
-	flipped := change()
+	wasReady, flipped := o.health.Load().ready, change()
 	switch {
 	case o.riseFall.isUp && flipped:
 		o.health.Store(&health{ready: true})
 	case !o.riseFall.isUp && r.reason != "":
 		o.health.Store(&health{checkResult: r})
 	}
-	changed := o.onChange
+	changed, isReady := o.onChange, o.health.Load().ready
 	o.mu.Unlock()
-	if flipped && changed != nil {
+	if isReady != wasReady && changed != nil {
 		changed()
 	}
 }

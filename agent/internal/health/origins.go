@@ -37,23 +37,37 @@ type Origins struct {
 	// OnDoubt is called when a check with check_interval begins to fail or hang.
 	OnDoubt func(farm string)
 
-	active    atomic.Pointer[[]*Origin]
-	prepared  []*Origin
-	inherited map[string]admit.MeterState // by farm, from the old process of an upgrade
+	active      atomic.Pointer[[]*Origin]
+	prepared    []*Origin
+	inherited   map[string]admit.MeterState // by farm, from the old process of an upgrade
+	readyBefore []string                    // the farms whose origins were ready there
 }
 
-// HandOver passes on the learned capacities and the overload limits.
+// HandOver passes on the learned capacities, the overload limits, and which origins are ready.
 func (o *Origins) HandOver(e *upgrade.Handover) (resume func()) {
 	states := map[string]admit.MeterState{}
 	for _, s := range o.List() {
 		states[s.Config.Farm] = s.Meter.State()
 	}
 	e.Put("meters", states)
+	e.Put("ready_farms", listReadyFarms(o.List()))
 	return nil
 }
 
 // TakeOver implements [component.Component].
-func (o *Origins) TakeOver(e *upgrade.Handover) { e.Get("meters", &o.inherited) }
+func (o *Origins) TakeOver(e *upgrade.Handover) {
+	e.Get("meters", &o.inherited)
+	e.Get("ready_farms", &o.readyBefore)
+}
+
+func listReadyFarms(origins []*Origin) (farms []string) {
+	for _, s := range origins {
+		if ready, _ := s.Health.Ready(); ready {
+			farms = append(farms, s.Config.Farm)
+		}
+	}
+	return farms
+}
 
 // Prepare implements [component.Component].
 func (o *Origins) Prepare(old, cfg *config.Config) (component.Change, error) {
@@ -74,6 +88,15 @@ func (o *Origins) Prepare(old, cfg *config.Config) (component.Change, error) {
 			}
 		}
 		probeNewOrigins(g.Context(), next)
+		readyFarms := o.readyBefore
+		if old != nil {
+			readyFarms = listReadyFarms(before)
+		}
+		for _, s := range next {
+			if slices.Contains(readyFarms, s.Config.Farm) {
+				s.Health.AssumeReady()
+			}
+		}
 		o.active.Store(&next)
 		retained := next
 		if old != nil && old.Gossip.Interval != cfg.Gossip.Interval {
@@ -323,7 +346,7 @@ func (s *Origin) logHealth(svc *node.Service, log *slog.Logger) {
 
 // probeNewOrigins checks each new origin once and waits, so that the first beat and the first
 // request see its health. A long check_timeout must not delay a start or an upgrade, so a slow
-// origin is only a last resort until its next check.
+// origin stays unchecked.
 func probeNewOrigins(ctx context.Context, serves []*Origin) {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
