@@ -100,7 +100,7 @@ func TestOnlyCallsWithCredentialsArePersonal(t *testing.T) {
 		var tracker Tracker
 		now := time.Now()
 		for range 20 {
-			tracker.Record(now, "web", Request{Source: Source{Kind: kind}, Wait: time.Second})
+			tracker.Record(now, "web", Request{Kind: kind, Wait: time.Second})
 		}
 		if got := tracker.Summarize(now, "web").IsPersonal(); got != want {
 			t.Errorf("%+v: got %t", kind, got)
