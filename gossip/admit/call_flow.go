@@ -9,7 +9,7 @@ import (
 // An API that hangs and a chat that falls silent look alike: many calls of a path that was quick get
 // no response. They differ in how many calls are open and arrive, compared with the time before.
 // Each client of a chat has one poll open at all times, so their number does not jump. And it sends
-// the next one only when that has ended, so far fewer arrive.
+// the next one only when that has ended, so far fewer arrive, or they come in waves.
 
 // callFlow follows the calls of a path, whether they pass for work or for polls.
 type callFlow struct {
@@ -19,11 +19,15 @@ type callFlow struct {
 	timely      float64 // how many that mean has
 	arrivals    int     // since timelyAt
 
-	timelyAt, answeredAt time.Duration
+	timelyAt, arrivedAt time.Duration
+	silentSince         time.Duration // the last response, or the end of the last pause in the arrivals
 }
 
 // minTimelyCalls is how many timely responses show the usual flow of a path.
 const minTimelyCalls = 16
+
+// minSilence is how long calls must keep arriving without a response for their path to hang.
+const minSilence = 30 * time.Second
 
 func (p *pathTime) isQuickWork() bool {
 	return p.calls.timely >= minTimelyCalls && p.seconds <= maxWorkSeconds
@@ -32,17 +36,17 @@ func (p *pathTime) isQuickWork() bool {
 // hangs reports whether the path was quick work, and has stopped responding.
 func (p *pathTime) hangs(now time.Duration) bool {
 	const (
-		minSilence = 30 * time.Second
-		minGrowth  = 3   // of the open calls
-		minRate    = 0.5 // of the arrivals, relative to the usual responses
+		minGrowth = 3   // of the open calls
+		minRate   = 0.5 // of the arrivals, relative to the usual responses
 	)
 	c := &p.calls
-	return p.isQuickWork() && now-c.answeredAt >= minSilence &&
+	return p.isQuickWork() && now-c.silentSince >= minSilence &&
 		float64(c.open) >= minGrowth*c.usualOpen && float64(c.arrivals)*c.usualGap >= minRate*(now-c.timelyAt).Seconds()
 }
 
 // countCall adds a request to the flow of its path, if its time is known.
 func (m *Meter) countCall(r *Metered, job *Job) {
+	const minPauseSeconds, minPauseGaps = 5, 12 // random arrivals almost never leave such a gap
 	if job.Page || job.File || (job.Stream && !job.Poll) {
 		return
 	}
@@ -52,6 +56,11 @@ func (m *Meter) countCall(r *Metered, job *Job) {
 		r.earlierCalls = c.ended + c.open
 		c.open++
 		c.arrivals++
+		isPause := (m.updatedAt - c.arrivedAt).Seconds() > max(minPauseSeconds, minPauseGaps*c.usualGap)
+		if isPause && c.arrivedAt-c.silentSince < minSilence { // later, fronts may be avoiding the member
+			c.silentSince = m.updatedAt
+		}
+		c.arrivedAt = m.updatedAt
 	}
 }
 
@@ -68,7 +77,7 @@ func (m *Meter) endCall(r *Metered, result node.Result, wasSent bool) {
 	if !wasSent || result == node.GaveUp || (result == node.Failed && !isTimely) {
 		return
 	}
-	c.answeredAt = now
+	c.silentSince = now
 	if isTimely && result == node.Completed {
 		c.usualOpen += (float64(atOrigin+1) - c.usualOpen) / openMemory
 		if c.timelyAt != 0 {

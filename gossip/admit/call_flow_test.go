@@ -90,6 +90,26 @@ func TestSilentChatIsNoHungPath(t *testing.T) {
 	}
 }
 
+// A crowd that joins a silent chat at once also repeats its polls at once.
+func TestWavesOfPollsAreNoHungPath(t *testing.T) {
+	l := newMeterLab()
+	l.serveCalls(40, 1)
+	for range 3 {
+		wave := l.start(labPoll, 100)
+		l.wantQueued(t, "in a wave", 0)
+		l.endAfter(30*time.Second, node.GaveUp, wave)
+	}
+}
+
+// Fronts avoid a member whose calls wait, until the others have a queue too.
+func TestPauseDoesNotEndAHang(t *testing.T) {
+	l := newHungLab()
+	l.start(labPoll, 1)
+	l.wait(10 * time.Second)
+	l.start(labPoll, 10)
+	l.wantQueued(t, "beside a probe", 9)
+}
+
 func TestSlowCallsAreNoHungPath(t *testing.T) {
 	l := newMeterLab()
 	for range 40 {
@@ -103,7 +123,7 @@ func TestSlowCallsAreNoHungPath(t *testing.T) {
 func TestHungPathIsReleasedWhenFewCallsArrive(t *testing.T) {
 	l := newHungLab()
 	l.start(labPoll, 10)
-	l.pollInSilence(labPoll, 10*time.Second, 2*time.Minute)
+	l.pollInSilence(labPoll, 4*time.Second, 2*time.Minute)
 	l.wantQueued(t, "after two quiet minutes", 0)
 }
 

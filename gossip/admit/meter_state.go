@@ -25,7 +25,7 @@ type SilentPath struct {
 	UsualOpen float64       `json:"UsualOpen"`
 	UsualGap  float64       `json:"UsualGap"`
 	Arrivals  int           `json:"Arrivals"`
-	Silence   time.Duration `json:"Silence"` // since the last response
+	Silence   time.Duration `json:"Silence"` // see callFlow.silentSince
 	Delay     time.Duration `json:"Delay"`   // since the last timely one
 }
 
@@ -38,7 +38,7 @@ func (m *Meter) State() MeterState {
 		p, now := &m.paths.pages[i], m.updatedAt
 		if c := &p.calls; c.open > 0 && p.isQuickWork() && now-c.timelyAt > lateAfter(p) {
 			s.Silent = append(s.Silent, SilentPath{
-				i, p.key, p.seconds, c.usualOpen, c.usualGap, c.arrivals, now - c.answeredAt, now - c.timelyAt,
+				i, p.key, p.seconds, c.usualOpen, c.usualGap, c.arrivals, now - c.silentSince, now - c.timelyAt,
 			})
 		}
 	}
@@ -81,6 +81,6 @@ func (m *Meter) restoreSilentPath(s SilentPath) {
 	p.seconds, p.logTime = s.Seconds, math.Log(s.Seconds)
 	p.calls = callFlow{
 		usualOpen: s.UsualOpen, usualGap: s.UsualGap, timely: minTimelyCalls, arrivals: s.Arrivals,
-		timelyAt: m.updatedAt - s.Delay, answeredAt: m.updatedAt - s.Silence,
+		timelyAt: m.updatedAt - s.Delay, silentSince: m.updatedAt - s.Silence, arrivedAt: m.updatedAt,
 	}
 }
