@@ -53,7 +53,7 @@ func (m *Meter) countArrival(r *Metered, job *Job) {
 	cost := m.relativeCost(r.typical)
 	r.path.inFlight++
 	r.light = cost <= lightPageCost || (job.File && (cost <= lightFileCost || r.typical.samples == 0))
-	if !r.light && r.path.idlePlaces.take(r.path.inFlight) {
+	if !r.light && r.path.idlePlaces.take(r.path.inFlight, m.updatedAt) {
 		r.light, r.hasIdlePlace = true, true
 	}
 	if !r.light && m.limiter.limit > 0 && r.typical.ownWorkers.take() {

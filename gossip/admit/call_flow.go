@@ -18,6 +18,7 @@ type callFlow struct {
 	usualGap    float64 // the recent mean of the seconds between those
 	timely      float64 // how many that mean has
 	arrivals    int     // since timelyAt
+	wasLate     bool    // the last response was late, and its call had begun in a backlog
 
 	timelyAt, arrivedAt time.Duration
 	silentSince         time.Duration // the last response, or the end of the last pause in the arrivals
@@ -77,7 +78,7 @@ func (m *Meter) endCall(r *Metered, result node.Result, wasSent bool) {
 	if !wasSent || result == node.GaveUp || (result == node.Failed && !isTimely) {
 		return
 	}
-	c.silentSince = now
+	c.silentSince, c.wasLate = now, !isTimely && r.concurrency > minLimit
 	if isTimely && result == node.Completed {
 		c.usualOpen += (float64(atOrigin+1) - c.usualOpen) / openMemory
 		if c.timelyAt != 0 {

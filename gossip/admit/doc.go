@@ -14,6 +14,8 @@
 //   - Calls that only wait (idle_places.go): two more places than were open beside two timely
 //     pages, or than a usual call has overtaken. TestLongPollsHideNoCrawler,
 //     TestOvertakenCallsGetPlaces.
+//   - Crowds that stand still (waiting_crowd.go): places for 90 s, and only if no other request is
+//     open. TestOnlyAWaitingCrowdEndsItsLimit, TestPlacesOfAWaitingCrowdExpire.
 //   - Paths that hang (hung_path.go, call_flow.go): probes pass, and a response or a timely write
 //     ends the wait. TestHungPathGetsOnlyProbes, TestSilentChatIsNoHungPath.
 //   - Gates for supposed long polls (poll_gates.go): close only beside slow pages or a queue, and

@@ -11,7 +11,8 @@ import (
 // nothing from them. That many requests of the path are then light.
 //
 // A path gets few more places than it was using beside two timely pages, which bounds the harm of
-// a wrong result. A flood on the path ends them. Without pages, its own calls may show the same.
+// a wrong result. A flood on the path ends them. Without pages, its own calls may show the same,
+// but only for a while.
 
 // sparePlaces are for clients that are between two polls.
 const sparePlaces = 2
@@ -20,13 +21,21 @@ const sparePlaces = 2
 type idlePlaces struct {
 	all, busy int
 	lastOpen  int // the requests in flight at the last assignment
+
+	until time.Duration // the end of places from lend; 0 for none
+}
+
+// lend makes sure that so many calls have places, for a time in which they can pass for polls.
+func (p *idlePlaces) lend(calls int, now time.Duration) {
+	const period = 90 * time.Second
+	p.all, p.until = max(p.all, calls+sparePlaces), now+period
 }
 
 // take occupies a place, and reports whether one was free. open is the path's number of requests.
-func (p *idlePlaces) take(open int) bool {
+func (p *idlePlaces) take(open int, now time.Duration) bool {
 	const floodFactor = 1.5
-	if p.all > 0 && float64(open) > floodFactor*float64(p.all) {
-		p.all = 0
+	if p.all > 0 && (float64(open) > floodFactor*float64(p.all) || (p.until > 0 && now > p.until)) {
+		p.all, p.until = 0, 0
 	}
 	if p.busy >= p.all {
 		return false
@@ -92,7 +101,7 @@ func (m *Meter) assignIdlePlaces(page *Metered, seconds float64) {
 		places := &p.idlePlaces
 		open := min(p.inFlight, places.busy+page.concurrency-1) // since before the page
 		if lasting := min(open, places.lastOpen); lasting > 0 && p.mayHavePolls() {
-			places.all = lasting + sparePlaces
+			places.all, places.until = lasting+sparePlaces, 0
 		} else {
 			places.all = min(places.all, open)
 		}
@@ -114,6 +123,6 @@ func (m *Meter) assignPlacesToOvertaken(p *pathTime, seconds float64, overtaken,
 	// Light calls would undo a proven limit, and spoil a chat trial.
 	mayAssign := m.limiter.limit == 0 || (!m.limiter.hasHeld && !m.chat.isRunning())
 	if isUsual && isCrowd && mayAssign && !p.hasPages && !m.evidence.respondsToArrivals() {
-		places.all = max(places.all, overtaken+sparePlaces)
+		places.lend(overtaken, m.updatedAt)
 	}
 }

@@ -369,5 +369,6 @@ func (m *Meter) advance(now time.Time) {
 	m.decayedBusySeconds = keep*m.decayedBusySeconds + lost*memory*min(float64(m.active()), m.slots)
 	m.loadIntegral += float64(m.inFlight-m.waiting) * dt
 	m.adjustLimit(dt)
+	m.reviewWaitingCrowd()
 	m.reviewGates(dt)
 }
