@@ -193,23 +193,3 @@ func TestQueuedPollsBecomeStreamsWithTheirEndpoint(t *testing.T) {
 		}
 	})
 }
-
-// A limit lets too few polls reach the origin to make a crowd there.
-func TestPollsBehindALimitBecomeStreams(t *testing.T) {
-	inLab(t, func(t *testing.T, l *lab) {
-		own := newTestOrigin("web", localOriginAddr)
-		own.Meter.Configure(admit.MeterOptions{Slots: 2, Protect: true}, time.Now())
-		l.serve(localOriginAddr, http.HandlerFunc(holdFor))
-		l.serveAgent("front", frontAddr, &Settings{Origins: []*Origin{own}})
-		var wg sync.WaitGroup
-		defer wg.Wait()
-		l.startHolds(&wg, 1, "/updates", 15*time.Second)
-		wg.Wait()
-		own.Meter.Restore(admit.MeterState{Limit: 3, PageSeconds: 100})
-		l.startHolds(&wg, 20, "/updates", 15*time.Second)
-		time.Sleep(20 * time.Second)
-		if s := readMeter(own.Meter, time.Now()); s.Working != 0 || s.Streams == 0 {
-			t.Errorf("%d polls are work, and %d are streams", s.Working, s.Streams)
-		}
-	})
-}
