@@ -154,3 +154,15 @@ func TestCountsOfManySitesTakeTurns(t *testing.T) {
 		t.Errorf("an idle agent still announces %+v; the last site was in %d beats", left, heard[all[sites-1].Name])
 	}
 }
+
+// A chat's first poll returns at once. On a quiet page, a longer second sample may be from a spell.
+func TestLuckyFirstSampleOfABusyPageIsForgotten(t *testing.T) {
+	const took = 700 * time.Millisecond
+	for pause, isSlow := range map[uint32]bool{1: false, 600: true} {
+		u := usualTime{level: node.LevelOf(5 * time.Millisecond), samples: 1}
+		u.learn(node.LevelOf(took), pause)
+		if u.isSlow(took) != isSlow {
+			t.Errorf("after a pause of %d s, the usual time is %v", pause, u.level.Duration())
+		}
+	}
+}

@@ -63,10 +63,14 @@ func (u usualTime) isDue(now uint32) bool {
 
 // learn adds a sample. In the end, a longer one moves the level four times as far as a shorter one.
 func (u *usualTime) learn(sample node.Level, now uint32) {
+	const busyPause = 10 * time.Second
 	step, n := int(sample)-int(u.level), int(u.samples)+1
-	if step > 0 && n > 3 {
+	switch {
+	case step > 0 && n > 3:
 		step, n = min(step, node.LevelsPerDoubling), min(n, 4)
-	} else if n > 8 { // a first sample from a cold cache is soon forgotten
+	case step > 0 && u.age(now) <= busyPause:
+		n = 1 // a busy page with a lucky first sample would begin a spell, which stops all learning
+	case n > 8: // a first sample from a cold cache is soon forgotten
 		step = max(step, -node.LevelsPerDoubling)
 	}
 	u.level = node.Level(int(u.level) + step/n)
