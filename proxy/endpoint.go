@@ -167,9 +167,13 @@ func addToMean(old int32, took time.Duration) int32 {
 }
 
 // recordLeftCall adds a call whose client gave up waiting. Some chats let their clients end idle
-// polls, and the others alone would look like quick work. It does not renew workUntil.
-func (e *endpoint) recordLeftCall(took time.Duration) {
-	if old := e.meanDuration.Load(); old != 0 && took > maxWorkMean {
+// polls, and the others alone would look like quick work. But if none of those has ended lately,
+// the origin may have collapsed, and its calls must stay work.
+func (e *endpoint) recordLeftCall(now int32, took time.Duration) {
+	const lately = 3 // seconds
+	old, sinceRenewal := e.meanDuration.Load(), now-(e.workUntil.Load()-kindTTLSeconds)
+	isSilentWork := e.isWork(now) && old <= int32(maxWorkMean/meanUnit) && sinceRenewal > lately
+	if old != 0 && took > maxWorkMean && !isSilentWork {
 		storeIfChanged(&e.meanDuration, addToMean(old, took))
 	}
 }

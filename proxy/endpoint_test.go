@@ -93,11 +93,23 @@ func TestLeftCallsCountTowardTheMean(t *testing.T) {
 		for now := range int32(seconds) {
 			e.recordEnd(now, time.Second, false)
 			if now%test.every == 0 {
-				e.recordLeftCall(test.left)
+				e.recordLeftCall(now, test.left)
 			}
 		}
 		if got := e.isStream(seconds); got != test.isStream {
 			t.Errorf("%+v: isStream is %t", test, got)
 		}
+	}
+}
+
+func TestLeftCallsOfACollapsedOriginStayWork(t *testing.T) {
+	var e endpoint
+	e.recordEnd(0, time.Second, false)
+	for range 60 {
+		e.recordLeftCall(10, 10*time.Second)
+	}
+	e.recordEnd(25, time.Second, false)
+	if !e.isWork(50) {
+		t.Error("the first response after the collapse is no work")
 	}
 }

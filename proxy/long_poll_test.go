@@ -193,3 +193,28 @@ func TestQueuedPollsBecomeStreamsWithTheirEndpoint(t *testing.T) {
 		}
 	})
 }
+
+func TestShortCallFromTheQueueShowsWork(t *testing.T) {
+	for took, isWork := range map[time.Duration]bool{time.Second: true, time.Millisecond: false, 6 * time.Second: false} {
+		inLab(t, func(t *testing.T, l *lab) {
+			own := newTestOrigin("web", localOriginAddr)
+			own.Meter.Configure(admit.MeterOptions{Slots: 2, Protect: true}, time.Now())
+			l.serve(localOriginAddr, http.HandlerFunc(holdFor))
+			l.serveAgent("front", frontAddr, &Settings{Origins: []*Origin{own}})
+			var wg sync.WaitGroup
+			l.startHolds(&wg, 1, "/api", 30*time.Second)
+			wg.Wait()
+			own.Meter.Restore(admit.MeterState{Limit: 1, PageSeconds: 100})
+			l.startHolds(&wg, 2, "/api", took)
+			wg.Wait()
+			l.startHolds(&wg, 10, "/api", 5*time.Second)
+			defer wg.Wait()
+			time.Sleep(time.Millisecond)
+			own.Meter.Configure(admit.MeterOptions{Slots: 2}, time.Now())
+			time.Sleep(4 * time.Second)
+			if got := readMeter(own.Meter, time.Now()).Streams; (got == 0) != isWork {
+				t.Errorf("after a call of %v, %d of a crowd are streams", took, got)
+			}
+		})
+	}
+}
