@@ -18,6 +18,7 @@ type callFlow struct {
 	usualGap    float64 // the recent mean of the seconds between those
 	timely      float64 // how many that mean has
 	arrivals    int     // since timelyAt
+	repeatShare float64 // of the recent arrivals, those right after a response; see recordRepeat
 	wasLate     bool    // the last response was late, and its call had begun in a backlog
 
 	timelyAt, arrivedAt time.Duration
@@ -55,6 +56,7 @@ func (m *Meter) countCall(r *Metered, job *Job) {
 	if r.callPath != nil {
 		c := &r.callPath.calls
 		r.earlierCalls = c.ended + c.open
+		c.recordRepeat(m.updatedAt)
 		c.open++
 		c.arrivals++
 		isPause := (m.updatedAt - c.arrivedAt).Seconds() > max(minPauseSeconds, minPauseGaps*c.usualGap)

@@ -53,3 +53,19 @@ func TestPlacesOfAWaitingCrowdExpire(t *testing.T) {
 		l.endAfter(2500*time.Millisecond, node.GaveUp, open)
 	}
 }
+
+// The visitors of an API may all be waiting behind a crawler, so that no further call arrives.
+func TestCrowdWhoseClientsDoNotRepeatKeepsItsLimit(t *testing.T) {
+	l := newMeterLab()
+	for range 60 {
+		l.endAfter(100*time.Millisecond, node.Completed, l.start(labCall, 1))
+		l.wait(400 * time.Millisecond)
+	}
+	l.start(labCall, 20)
+	l.startLimit(minLimit, reasonSaturated)
+	l.start(labCall, 100)
+	l.wait(4 * time.Second)
+	if l.limiter.limit == 0 {
+		t.Error("the limit has ended")
+	}
+}
