@@ -204,9 +204,11 @@ func TestShortCallFromTheQueueShowsWork(t *testing.T) {
 			var wg sync.WaitGroup
 			l.startHolds(&wg, 1, "/api", 30*time.Second)
 			wg.Wait()
+			time.Sleep(time.Millisecond) // the client has its response before the meter records it
 			own.Meter.Restore(admit.MeterState{Limit: 1, PageSeconds: 100})
 			l.startHolds(&wg, 2, "/api", took)
 			wg.Wait()
+			time.Sleep(time.Millisecond)
 			l.startHolds(&wg, 10, "/api", 5*time.Second)
 			defer wg.Wait()
 			time.Sleep(time.Millisecond)
