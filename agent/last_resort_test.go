@@ -182,6 +182,7 @@ func TestMaintenanceWithAHealthPage(t *testing.T) {
 					}
 				}
 			}
+			// A user may wait for a host, so the hosts change by themselves.
 			play := func(d time.Duration) {
 				for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
 					if wantAdmin == http.StatusOK {
@@ -191,14 +192,12 @@ func TestMaintenanceWithAHealthPage(t *testing.T) {
 			}
 			for first := range isClosed {
 				isClosed[first].Store(true)
-				play(time.Second)
-				isClosed[1-first].Store(true)
-				play(5 * time.Second)
+				time.AfterFunc(time.Second, func() { isClosed[1-first].Store(true) })
+				play(6 * time.Second)
 				check(wantAdmin)
 				isClosed[first].Store(false)
-				play(4 * time.Second)
-				isClosed[1-first].Store(false)
-				play(4 * time.Second)
+				time.AfterFunc(4*time.Second, func() { isClosed[1-first].Store(false) })
+				play(8 * time.Second)
 				time.Sleep(15 * time.Second)
 			}
 		})

@@ -87,6 +87,7 @@ max_line = "1200B"
 		Limits:     &h1.Limits{Head: 10 << 10, Fields: 11, Line: 1200},
 		MaxStreams: 250, BufferDir: cfg.Node.StateDir, BufferMax: 1 << 30, BufferTotal: 4 << 30,
 		ForwardStatus: map[string]int{}, Fallbacks: map[string][]string{}, UnpinnedFarms: map[string]bool{}, UsesH2C: true,
+		Cluster:    "test",
 		NamedPages: map[string][]string{"web": {"/"}},
 	}
 	apart := cmpopts.IgnoreFields(proxy.Settings{}, "SplitOverride", "Routes", "Origins", "Status", "Physicals", "Agents")

@@ -1,6 +1,7 @@
 package candidacy_test
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"strings"
@@ -15,7 +16,19 @@ import (
 // add to a response from member m.
 func cookieFor(req *candidacy.Request, m *node.Member, step string) string {
 	selectFrom(req, step)
-	return req.Session.Line(req, m)
+	return cookieBeside(req, m, "", false)
+}
+
+// cookieBeside returns the Set-Cookie values for a response from m that may set the named cookie.
+func cookieBeside(req *candidacy.Request, m *node.Member, name string, isSet bool) string {
+	var res candidacy.Response
+	if isSet {
+		res.SetCookies = []string{name + "=x"}
+	}
+	if c := req.CookieFor(m); c.IsSet() {
+		return strings.Join(c.Lines(req, &res), "\n")
+	}
+	return ""
 }
 
 func TestAddSessionCookieRoutesToSameMember(t *testing.T) {
@@ -41,11 +54,11 @@ func TestAddSessionCookieRoutesToSameMember(t *testing.T) {
 		if len(got) != 1 || got[0] != m {
 			t.Errorf("session of %s: got members %s, want only its own member", m.Name, candidacytest.Names(got))
 		}
-		if again := req.Session.Line(req, m); again != "" {
+		if again := cookieBeside(req, m, "", false); again != "" {
 			t.Errorf("%s: got Set-Cookie %q, want none because the client has the cookie", m.Name, again)
 		}
 		for _, other := range f.Members {
-			if other != m && req.Session.Line(req, other) == "" {
+			if other != m && cookieBeside(req, other, "", false) == "" {
 				t.Errorf("the client of %s moved to %s and gets no cookie", m.Name, other.Name)
 			}
 		}
@@ -141,7 +154,7 @@ func TestAddSessionNeverOverwritesAppCookie(t *testing.T) {
 			req := candidacytest.Request(f)
 			req.Fields = candidacytest.Fields{Cookie: []string{marks.Replace(row.cookies)}}
 			selectFrom(req, row.step)
-			got, _, _ := strings.Cut(req.Session.For(req, f.Members[0]).Line(row.taken), ";")
+			got, _, _ := strings.Cut(cookieBeside(req, f.Members[0], cmp.Or(strings.TrimSpace(row.step[len("addSession"):]), "BACKHAND"), row.taken), ";")
 			if got != marks.Replace(row.want) {
 				t.Errorf("%s: got %q, want %q", row.step, got, marks.Replace(row.want))
 			}
@@ -164,7 +177,7 @@ func TestAddSessionRemembersNameConflict(t *testing.T) {
 	give := func(taken bool) string {
 		req := candidacytest.Request(f)
 		chain.Select(req, candidacy.AppendCandidates(nil, req, nil))
-		name, _, _ := strings.Cut(req.Session.For(req, f.Members[0]).Line(taken), "=")
+		name, _, _ := strings.Cut(cookieBeside(req, f.Members[0], "srv", taken), "=")
 		return name
 	}
 	if got := give(false) + " " + give(true) + " " + give(false); got != "srv BACKHAND_c63ccd52 BACKHAND_c63ccd52" {

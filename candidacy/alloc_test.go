@@ -35,6 +35,36 @@ func hasRaceDetector() bool {
 	return slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 }
 
+// cookieHeader is a request's only field.
+type cookieHeader struct {
+	candidacy.Fields
+	value string
+}
+
+func (h *cookieHeader) AppendHeader(dst []string, _ string) []string { return append(dst, h.value) }
+
+func TestPinnedDecisionsDoNotAllocate(t *testing.T) {
+	const session = "PHPSESSID=8fq2k4n6d0b1c7e9r3t5"
+	chain, req := candidacytest.Chain(candidacy.Builtin(), "auto"), candidacytest.Request(hundredMembers())
+	req.Sessions = candidacy.NewSessions("web", true, []*candidacy.Chain{chain})
+	list := chain.Select(req, candidacy.AppendCandidates(nil, req, nil))
+	owner, header := list[0], &cookieHeader{value: "_ga=GA1.1.123456789.1799500000; " + session}
+	for _, line := range req.CookieFor(owner).Lines(req, &candidacy.Response{SetCookies: []string{session + "; Domain=example.com"}}) {
+		pair, _, _ := strings.Cut(line, ";")
+		header.value += "; " + pair
+	}
+	req.Fields = header
+	allocs := testing.AllocsPerRun(100, func() {
+		list = chain.Select(req, candidacy.AppendCandidates(list[:0], req, nil))
+		if list[0] != owner || req.CookieFor(owner).IsDue(true, true) {
+			t.Fatalf("%s does not pin the request to %s", header.value, owner.Name)
+		}
+	})
+	if allocs > 0 {
+		t.Errorf("a decision allocates %v times", allocs)
+	}
+}
+
 func TestDecisionsDoNotAllocate(t *testing.T) {
 	race := hasRaceDetector()
 	f := hundredMembers()

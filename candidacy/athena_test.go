@@ -120,7 +120,7 @@ func sessionCookies(req *candidacy.Request, m *node.Member) candidacytest.Fields
 	plain := fmt.Sprintf("%x", addr.AsSlice())
 	asked := candidacytest.Request(req.Farm)
 	candidacytest.Step(candidacy.Builtin(), "addSession PHPSESSID").Run(asked, nil)
-	marked, _, _ := strings.Cut(asked.Session.Line(asked, m), ";")
+	marked, _, _ := strings.Cut(cookieBeside(asked, m, "", false), ";")
 	return candidacytest.Fields{Cookie: []string{"PHPSESSID=" + plain, marked}}
 }
 

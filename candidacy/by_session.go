@@ -69,31 +69,32 @@ type sessionMatcher struct {
 	stats       *sessionStats
 	cookieNames []string // in order of precedence; a fallback name precedes its original
 
-	// prefersNewest is set if the sticky cookie follows the application's. A browser may then have
-	// two with different domains, and sends the newer one last (RFC 6265, section 5.4).
-	prefersNewest bool
+	// follows, if not nil, is the cookie whose pins replace the tokens in cookieNames.
+	follows *stickyCookie
 }
 
-func (s *sessionMatcher) readsSameCookies(other *sessionMatcher) bool {
-	return slices.Equal(s.cookieNames, other.cookieNames)
+// adaptToSessionCookies tells bySession that most clients will never get the sticky cookie. Their
+// requests are then balanced as in a chain without sessions, and are no sign of a broken setup.
+func (c *Chain) adaptToSessionCookies() {
+	for i := range c.steps {
+		if s := &c.steps[i]; s.sessionMatcher != nil && c.cookie != nil && c.cookie.followsApp() {
+			s.sessionStats, s.sessionMatcher.follows = nil, c.cookie
+		}
+	}
 }
 
 func (s *sessionMatcher) keepOwner(req *Request, in []*node.Member) []*node.Member {
 	m := s.findOwner(req, in)
 	s.stats.recordLookup(m != nil, req, s.cookieNames)
-	if m != nil && m.LosesSession(req.Client) && slices.ContainsFunc(in, func(o *node.Member) bool { return o != m }) {
-		req.newSession = true
-		return slices.DeleteFunc(in, func(o *node.Member) bool { return o == m })
-	}
-	if m != nil {
+	if m != nil && !(m.LosesSession(req.Client) && slices.ContainsFunc(in, func(o *node.Member) bool { return o != m })) {
 		req.Bound, req.foundSession = true, true
 		return append(in[:0], m)
 	}
-	req.newSession = true
+	req.newSession = s.follows == nil
 	if f := s.findFallback(req); !f.IsZero() {
 		req.Forward = f
 	}
-	return in
+	return slices.DeleteFunc(in, func(o *node.Member) bool { return o == m })
 }
 
 // findFallback returns the fallback, if any, for a session on a physical that is off, down or out.
@@ -124,20 +125,23 @@ func activeFallback(m *node.Member) node.Forward {
 
 // findOwner returns the first member identified by a cookie, query or path parameter, or nil.
 func (s *sessionMatcher) findOwner(req *Request, in []*node.Member) *node.Member {
-	if s.name == "" && !req.hasPinLikeCookie() {
-		return nil
-	}
-	for _, name := range s.cookieNames {
-		values := req.cookieValues(name)
-		if s.prefersNewest {
-			slices.Reverse(values)
-		}
-		if m := firstSessionOwner(values, req, in); m != nil {
-			return m
+	if s.follows != nil {
+		if p := s.follows.findPin(req); p.token != "" {
+			req.session.pinnedBy = p.cookie
+			return sessionOwner(p.token, req, in)
 		}
 	}
 	if s.name == "" {
 		return nil
+	}
+	for _, name := range s.cookieNames {
+		values := req.cookieValues(name)
+		if s.follows != nil {
+			values = slices.DeleteFunc(values, IsMark)
+		}
+		if m := firstSessionOwner(values, req, in); m != nil {
+			return m
+		}
 	}
 	if m := firstSessionOwner(req.queryValues(s.name), req, in); m != nil {
 		return m
@@ -189,15 +193,11 @@ func sessionOwner(value string, req *Request, in []*node.Member) *node.Member {
 	if m == nil || wasTried(m, req.tried) || (Age{Beats: maxDrainingMissedBeats}).exceededBy(m, req.Now) {
 		return candidate
 	}
-	if hash, isToken := parseMemberToken(value); candidate != nil && !(isToken && holdsSession(m, hash, req.Client)) {
+	// The highest bit says that the session began at m, and not just at the same physical.
+	if hash, isToken := parseMemberToken(value); candidate != nil && !(isToken && m.Affinity(hash, req.Client) >= 1<<63) {
 		return candidate
 	}
 	return m
-}
-
-// holdsSession reports whether the session began at m, and not just at the same physical.
-func holdsSession(m *node.Member, hash uint64, client netip.Addr) bool {
-	return m.Affinity(hash, client) >= 1<<63
 }
 
 // matchSessionValue returns the first member whose token is value or whose address starts it. IPv6

@@ -35,7 +35,7 @@ func TestBySession(t *testing.T) {
 		f := candidacytest.Cluster(farm)
 		req := candidacytest.Request(f)
 		selectFrom(req, "addSession")
-		_, rest, _ := strings.Cut(req.Session.Line(req, candidacytest.Member(f, name)), "=")
+		_, rest, _ := strings.Cut(cookieBeside(req, candidacytest.Member(f, name), "", false), "=")
 		value, _, _ := strings.Cut(rest, ";")
 		return value
 	}
@@ -213,7 +213,7 @@ func FuzzBySession(f *testing.F) {
 		if len(got) != 1 && len(got) != len(farm.Candidates) {
 			t.Errorf("cookie %q, path %q: got %s, want one member or all", cookie, path, candidacytest.Names(got))
 		}
-		line := req.Session.Line(req, got[0])
+		line := cookieBeside(req, got[0], "", false)
 		if set, err := http.ParseSetCookie(line); line != "" && (err != nil || (set.Name != "srv" && set.Name != "BACKHAND_c63ccd52")) {
 			t.Errorf("cookie %q: got invalid Set-Cookie %q", cookie, line)
 		}

@@ -27,6 +27,7 @@ type Chain struct {
 	lastOrderingStep int             // later steps use only its first candidate; -1 if none
 
 	sessionSteps
+	sessionCookies atomic.Pointer[[]string] // see SessionCookies
 
 	withoutLoadFilters *Chain // nil if the chain has none
 
@@ -36,14 +37,17 @@ type Chain struct {
 
 // sessionSteps sums up the steps that matter to [Sessions].
 type sessionSteps struct {
-	sessionMatcher     *sessionMatcher // of the first bySession; may be nil
-	cookie             *stickyCookie   // of the last addSession; may be nil
+	matchers           []*sessionMatcher // of each bySession
+	cookie             *stickyCookie     // of the last addSession; may be nil
 	hashes, staysLocal bool
 }
 
 func (c *Chain) findSessionSteps() {
 	for _, s := range c.steps {
-		c.sessionMatcher, c.cookie = cmp.Or(c.sessionMatcher, s.sessionMatcher), cmp.Or(s.cookie, c.cookie)
+		if s.sessionMatcher != nil {
+			c.matchers = append(c.matchers, s.sessionMatcher)
+		}
+		c.cookie = cmp.Or(s.cookie, c.cookie)
 		c.hashes, c.staysLocal = c.hashes || s.hashes, c.staysLocal || s.staysLocal
 	}
 }
@@ -170,7 +174,7 @@ func (c *Chain) Sorts() bool {
 // ones. The first is the best; the others may be in any order. The result shares in's array, and
 // addSelf may make it one longer than in. With req.Sessions, a session may decide instead.
 func (c *Chain) Select(req *Request, in []*node.Member) []*node.Member {
-	req.hasParsedCookies = false
+	req.ForgetSession()
 	if req.Sessions != nil {
 		if m := c.followPin(req); m != nil {
 			c.pinnedRuns.Add(1)
@@ -254,6 +258,24 @@ func (c *Chain) Runs() (runs, offered uint64) { return c.runs.Load(), c.offered.
 // Pinned returns how often a session has decided in Select. Unless bySession has found it, the steps
 // have not run then.
 func (c *Chain) Pinned() uint64 { return c.pinnedRuns.Load() }
+
+// noteSessionCookie adds the cookie that pins the request to SessionCookies.
+func (c *Chain) noteSessionCookie(req *Request) {
+	const maxNames = 3
+	name, names := req.session.pinnedBy, c.SessionCookies()
+	if !slices.Contains(names, name) && !req.explaining && len(name) <= maxSessionNameLen && isHTTPToken(name) {
+		c.sessionCookies.Store(new(append([]string{strings.Clone(name)}, names[:min(len(names), maxNames-1)]...)))
+	}
+}
+
+// SessionCookies returns the names of the last few cookies that have pinned a client. The caller
+// must not modify the result.
+func (c *Chain) SessionCookies() []string {
+	if names := c.sessionCookies.Load(); names != nil {
+		return *names
+	}
+	return nil
+}
 
 // AppendCandidates appends a chain's input to dst: the farm's candidates except those in tried,
 // with recently unreachable members last (see [node.Live]). It records tried in req so that no step

@@ -247,10 +247,10 @@ func FuzzParseChain(f *testing.F) {
 				t.Errorf("%v is not a member of the farm", m)
 			}
 		}
-		if line := req.Session.Line; line != nil {
-			set, err := http.ParseSetCookie(line(req, farm.Members[1]))
+		if line := cookieBeside(req, farm.Members[1], "", false); line != "" {
+			set, err := http.ParseSetCookie(line)
 			if err != nil || len(set.Unparsed) > 0 || set.Valid() != nil || !set.HttpOnly || set.Path == "" {
-				t.Errorf("got invalid cookie %q: %v", line(req, farm.Members[1]), err)
+				t.Errorf("got invalid cookie %q: %v", line, err)
 			}
 		}
 		if req.Redirect.On {

@@ -96,7 +96,8 @@ func roundAge(d time.Duration) string { return max(0, d).Round(time.Second).Stri
 // the same way, so the same seed gives the same choice. It does not advance a round robin.
 func (c *Chain) Explain(req *Request, in []*node.Member) []Stage {
 	stages := make([]Stage, 0, len(c.steps))
-	req.precomputed, req.explaining, req.hasParsedCookies = nil, true, false
+	req.ForgetSession()
+	req.precomputed, req.explaining = nil, true
 	defer func() { req.explaining = false }()
 	if req.Sessions != nil {
 		if m := c.followPin(req); m != nil {

@@ -17,12 +17,13 @@ type Func func(req *Request, in []*node.Member) []*node.Member
 // Request describes an HTTP request and its farm to a chain, and carries the chain's outputs. It
 // serves one decision at a time and must not be shared.
 type Request struct {
-	Method string
-	Host   string     // as sent by the client, without the port
-	Path   string     // with unreserved characters decoded
-	Client netip.Addr // client address as the origin will see it
-	Fields Fields     // headers and query; nil if there are none
-	Stream bool       // likely long-lived and mostly idle: a WebSocket, event stream or long poll
+	Cluster string // its name
+	Method  string
+	Host    string     // as sent by the client, without the port
+	Path    string     // with unreserved characters decoded
+	Client  netip.Addr // client address as the origin will see it
+	Fields  Fields     // headers and query; nil if there are none
+	Stream  bool       // likely long-lived and mostly idle: a WebSocket, event stream or long poll
 
 	// Class, if not zero, is the result of [node.ClassOf] for the request.
 	Class node.Class
@@ -38,15 +39,15 @@ type Request struct {
 	// Sessions, if not nil, keeps the farm's clients on the members that hold their sessions.
 	Sessions *Sessions
 
-	// AbsentOwner is set if another member stands in for the one that holds the request's session,
-	// because that one is away or was tried. The caller may prefer to wait for it.
-	AbsentOwner *node.Member
+	// Owner is set to the member that holds the request's session, if that is known.
+	Owner *node.Member
+
+	// OwnerIsAway is set if the request is a page whose session's member is away or was tried. Any
+	// other member that responds takes the session, so the caller should wait for a while.
+	OwnerIsAway bool
 
 	// Redirect is set by a step to redirect the client to the chosen member.
 	Redirect Redirect
-
-	// Session is set by a step to send the client a sticky session cookie.
-	Session SetCookie
 
 	// Forward is set by a step if the request belongs to a physical that is off, down or out. It is
 	// the fallback to use instead of the remaining candidates. The zero value means none.
@@ -68,10 +69,10 @@ type Request struct {
 	// ErrorWindow is set by a step to count errors of at most this age as in-flight requests.
 	ErrorWindow time.Duration
 
-	tried           []*node.Member  // members that no step may add back; see AppendCandidates
-	precomputed     *precomputed    // nil if the leading steps were not precomputed
-	digest          float64         // of the current step; see Step.Digest
-	pinAction       pinAction       // see followPin
+	tried           []*node.Member // members that no step may add back; see AppendCandidates
+	precomputed     *precomputed   // nil if the leading steps were not precomputed
+	digest          float64        // of the current step; see Step.Digest
+	session         sessionState
 	foundSession    bool            // bySession found one
 	newSession      bool            // bySession found no session
 	rankedByTraffic bool            // byTraffic has sorted the candidates
@@ -80,6 +81,10 @@ type Request struct {
 	valueBuf        []string        // scratch space for cookie, query and header values
 
 	cookieBuf        []requestCookie // see cookies
+	pinBuf           []pin           // see pins
+	pinsFarm         *node.Farm      // for which pinBuf is valid
+	found            pin             // see findPin
+	foundFor         *stickyCookie
 	hasParsedCookies bool
 	mayHavePin       bool // see hasPinLikeCookie
 }
@@ -88,7 +93,8 @@ type Request struct {
 func (r *Request) Reset() {
 	clear(r.valueBuf[:cap(r.valueBuf)])
 	clear(r.cookieBuf)
-	*r = Request{Rand: r.Rand, valueBuf: r.valueBuf[:0], cookieBuf: r.cookieBuf[:0]}
+	clear(r.pinBuf)
+	*r = Request{Rand: r.Rand, valueBuf: r.valueBuf[:0], cookieBuf: r.cookieBuf[:0], pinBuf: r.pinBuf[:0]}
 }
 
 // queryValues and headerValues return slices that the next such call overwrites.
@@ -113,6 +119,11 @@ func (r *Request) class() node.Class {
 		return r.Class
 	}
 	return node.ClassOf(r.Method, r.Host, r.Path)
+}
+
+// isFile reports whether the request reads a static file.
+func (r *Request) isFile() bool {
+	return r.class().IsFile() && (r.Method == "GET" || r.Method == "HEAD")
 }
 
 // farm returns r.Farm, or an empty farm if that is nil.

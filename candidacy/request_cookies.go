@@ -22,6 +22,7 @@ func (r *Request) cookies() []requestCookie {
 
 func (r *Request) parseCookies() {
 	r.cookieBuf, r.hasParsedCookies, r.mayHavePin = r.cookieBuf[:0], true, false
+	r.pinsFarm = nil
 	for _, rest := range r.headerValues("Cookie") {
 		for rest != "" {
 			pair := rest

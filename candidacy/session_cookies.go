@@ -7,30 +7,39 @@ import (
 )
 
 // This file tells the cookies of sessions that may be stored on one host from all others. A wrong no
-// logs users out. A wrong yes only keeps a client on one member, and adds a cookie to a response that
-// sets one anyway. So doubt counts as yes, unless the cookie looks like a tracker's.
+// logs users out, and a wrong yes only keeps a client on one member. So a cookie pins unless there
+// is a reason against it.
 
-// localSessionCookies usually name a session in the memory or the files of one host.
-var localSessionCookies = []string{
+// wellKnownSessions are also recognized in requests, where scripts' cookies look like sessions.
+var wellKnownSessions = []string{
 	"PHPSESSID", "JSESSIONID", "connect.sid", "ASP.NET_SessionId", ".AspNetCore.Session", "laravel_session", "ci_session",
 	"phpMyAdmin", "phpMyAdmin_https",
 }
 
 var (
-	// otherCookie matches the names of cookies that are no session, or that any host can read, like
-	// WordPress's. The agent's own are seen through a member that is a front.
-	otherCookie = regexp.MustCompile(`^(BACKHAND(_.*)?|(wordpress|wp|woocommerce)[_-].*|messages)$|(?i:[cx]srf|antiforgery)`)
-	// sharedSessionCookie matches the sessions of Rails and Django, which are in the cookie or in the
-	// database.
-	sharedSessionCookie = regexp.MustCompile(`^(_.*_session|sessionid)$`)
-	sessionName         = regexp.MustCompile(`(?i)sess|sid$`)
-	// randomID matches a key to data on the server, whatever the cookie's name.
-	randomID = regexp.MustCompile(`^[\w,-]{16,128}$`)
+	// sessionKey matches a key of express-session, and what ASP.NET Core encrypts with its host's key.
+	sessionKey  = regexp.MustCompile(`^(s%3A[\w-]{24,}\.|CfDJ8)`)
+	sessionName = regexp.MustCompile(`(?i)sess|sid$`)
+
+	// ownData matches a flag, JSON, a JWT, the stores of Flask, Rack and Phoenix, and a routing
+	// cookie.
+	ownData = regexp.MustCompile(`^(.{0,7}$|(j%3A)?(\{|%7B)|(base64-)?eyJ|\.eJ|BAh|SFMyNTY\.|XCP\.|v1\.(stick|stay|farm)\.)`)
+	// plainText matches words, numbers and times, with punctuation between them.
+	plainText = regexp.MustCompile(`^(([A-Z]?[a-z]{1,15}([A-Z][a-z]{2,15})*|[A-Z]{1,15}|\d{1,13}(T\d\d|Z)?)?($|%..|[^[:alnum:]]))*$`)
+
+	// sharedSessionCookie matches the sessions of Rails, Django and Auth.js, which any host can read.
+	sharedSessionCookie = regexp.MustCompile(`^(_.*_session|sessionid|(next-auth|authjs)\..*)$`)
+	// otherCookie matches the cookies of WordPress, Django's messages, signatures and tokens against
+	// CSRF, which need no session. The agent's own are seen through a member that is a front.
+	otherCookie = regexp.MustCompile(`^(BACKHAND|(wordpress|wp|woocommerce|comment_author)[_-]|messages$)|\.sig$|(?i:[cx]srf)`)
+	// trackerCookie matches the cookies of analytics, advertising, fraud detection and CDNs.
+	trackerCookie = regexp.MustCompile(`^(_(ga|gat|gid|gcl|fbp|fbc|pk|pin|ttp|clck|clsk|scid)($|_)|_(hj|uet|_utm|_hs|_?cf|_stripe)|` +
+		`(ahoy|ajs|mp|ph|sbjs|tk|AMP|cf)_|FP(ID|LC|AU)$|intercom-)`)
 )
 
 const (
-	// laravelID begins the key of Laravel, which is encrypted again for each response.
-	laravelID = "eyJpdiI6"
+	// laravelKey begins a key that Laravel has encrypted, although it looks like JSON.
+	laravelKey = "eyJpdiI6"
 	// phpSessionExpires is the Expires header that PHP's session_start sends.
 	phpSessionExpires = "Thu, 19 Nov 1981 08:52:00 GMT"
 )
@@ -41,35 +50,72 @@ type cookieKind uint8
 const (
 	noSession       cookieKind = iota
 	sharedSession              // unless PHP has started it
-	possibleSession            // only its value suggests one
+	possibleSession            // unless it lasts for months
 	localSession
+	listedSession // in wellKnownSessions, or in after=
 )
 
-func classifyCookie(name, value string) cookieKind {
-	for _, prefix := range securePrefixes {
-		name = strings.TrimPrefix(name, prefix)
-	}
+// classify returns the kind of one of the application's cookies.
+func (c *stickyCookie) classify(name, value string) cookieKind {
+	name = trimSecurePrefix(name)
 	switch {
-	case slices.Contains(localSessionCookies, name):
+	case slices.Contains(c.after, name):
+		return listedSession
+	case !c.isOfFarm:
+		return noSession
+	case sessionKey.MatchString(value):
 		return localSession
-	case otherCookie.MatchString(name):
+	case otherCookie.MatchString(name), trackerCookie.MatchString(name),
+		ownData.MatchString(value) && !strings.HasPrefix(value, laravelKey):
 		return noSession
 	case sharedSessionCookie.MatchString(name):
 		return sharedSession
-	case sessionName.MatchString(name) && mayBeKey(value):
+	case sessionName.MatchString(name):
 		return localSession
-	case randomID.MatchString(value) && strings.ContainsAny(value, "0123456789"), isSignedKey(value):
-		return possibleSession
+	case plainText.MatchString(value):
+		return noSession
 	}
-	return noSession
+	return possibleSession
 }
 
-// mayBeKey reports whether a value may name data on the server. One that holds the data itself is
-// long, or is a signed token or encoded JSON. A short one is a flag.
-func mayBeKey(value string) bool {
-	holdsData := len(value) > 128 || strings.Count(value, ".") > 1 || strings.HasPrefix(value, "eyJ")
-	return strings.HasPrefix(value, laravelID) || (len(value) >= 8 && !holdsData)
+// trimSecurePrefix removes what applications add to a name over HTTPS (RFC 6265bis, section 4.1.3).
+func trimSecurePrefix(name string) string {
+	return strings.TrimPrefix(strings.TrimPrefix(name, "__Host-"), "__Secure-")
 }
 
-// isSignedKey reports whether a value has the form that express-session gives its IDs.
-func isSignedKey(value string) bool { return strings.HasPrefix(value, "s%3A") && mayBeKey(value) }
+// findSession returns the name of the request's cookie that is most likely a session, or "". It
+// disregards the names in skip.
+func (c *stickyCookie) findSession(req *Request, skip ...string) (best string) {
+	if name := c.findListed(req); name != "" && !slices.Contains(skip, name) {
+		return name
+	}
+	bestKind := noSession
+	for _, cookie := range req.cookies() {
+		name, value, _ := cookie.cut()
+		if kind := c.classify(name, value); kind > bestKind && !slices.Contains(skip, name) {
+			best, bestKind = name, kind
+		}
+	}
+	return best
+}
+
+// findListed returns the name of the request's first listedSession, or "". It is quick.
+func (c *stickyCookie) findListed(req *Request) string {
+	for _, cookie := range req.cookies() {
+		if !c.initials[cookie[0]] {
+			continue
+		}
+		if name, _, ok := cookie.cut(); ok && slices.Contains(c.after, trimSecurePrefix(name)) {
+			return name
+		}
+	}
+	return ""
+}
+
+// listSessions adds names to c.after.
+func (c *stickyCookie) listSessions(names ...string) {
+	for _, name := range names {
+		c.after = append(c.after, name)
+		c.initials[name[0]], c.initials['_'] = true, true
+	}
+}

@@ -1,9 +1,9 @@
 package candidacy
 
 import (
+	"cmp"
 	"math"
 	"slices"
-	"strings"
 
 	"backhand/gossip/node"
 )
@@ -11,139 +11,112 @@ import (
 // Sessions pins the clients of one farm to the members on which the application has started their
 // sessions. It applies to every chain, through [Request.Sessions].
 //
-// A pinned request goes to its member, the owner, if the chain's filters on names and labels allow
-// that. Otherwise, and while the owner is away, it goes to a stand-in, which is the same for all
-// requests of the session. The pin stays, until the application starts a new session or the absence
-// has lasted for [node.LongAbsence].
+// Each cookie that may be a session has a pin, which names that member, the owner. A session is on
+// one member at a time: once a stand-in has answered a page of it, the pin names the stand-in.
+// Otherwise a logout or another user's login there would be undone when the owner returns. Files
+// move no pin, and neither do the paths that a chain sends elsewhere by name, label or hash.
 type Sessions struct {
+	chains   []*Chain          // nil if one of them admits every member
 	matchers []*sessionMatcher // in order of precedence
 	cookie   *stickyCookie
 }
 
 // NewSessions returns the sessions of a farm whose routes have the given chains, the widest route
-// first. If one of them has bySession, the others follow its cookie. Otherwise the cookie is BACKHAND
-// for the only farm of a site, and has a name of its own beside other farms.
+// first. If one of them has bySession, the others follow its sticky cookie. Otherwise that is
+// BACKHAND for the only farm of a site, and has a name of its own beside other farms.
 func NewSessions(farm string, isOnlyFarm bool, chains []*Chain) *Sessions {
-	s := new(Sessions)
+	// Both names are read, so that adding or removing another farm ends no session.
+	cookie := &stickyCookie{name: defaultCookieName, fallbackName: fallbackCookieName("farm " + farm), isOfFarm: true}
+	cookie.nameUsedByApp.Store(!isOnlyFarm)
+	cookie.listSessions(wellKnownSessions...)
+	s := &Sessions{chains: chains, cookie: cookie}
 	for _, c := range chains {
-		if c.sessionMatcher == nil || (c.cookie != nil && c.cookie.givenAttributes["path"] != "/") {
+		if c.Accepts(nil, nil) && !c.staysLocal && !slices.ContainsFunc(c.steps, func(s Step) bool { return s.isCustom }) {
+			s.chains = nil // an open connection would keep them beyond a reload
+		}
+		if c.matchers == nil || (c.cookie != nil && c.cookie.givenAttributes["path"] != "/") {
 			continue
 		}
-		if !slices.ContainsFunc(s.matchers, c.sessionMatcher.readsSameCookies) {
-			s.matchers = append(s.matchers, c.sessionMatcher)
+		if !slices.ContainsFunc(s.matchers, func(o *sessionMatcher) bool { return slices.Equal(o.cookieNames, c.matchers[0].cookieNames) }) {
+			s.matchers = append(s.matchers, c.matchers[0])
 		}
-		if s.cookie == nil && c.cookie != nil {
-			s.cookie = newFarmCookie(c.cookie.name, c.cookie.fallbackName, c.cookie.nameUsedByApp.Load(), c.cookie)
+		if like := c.cookie; like != nil && cookie.givenAttributes == nil {
+			cookie.name, cookie.fallbackName = like.name, like.fallbackName
+			cookie.givenAttributes, cookie.pinsAll = like.givenAttributes, like.pinsAll
+			cookie.nameUsedByApp.Store(like.nameUsedByApp.Load())
+			cookie.listSessions(like.after...)
 		}
 	}
-	if s.cookie == nil {
-		// Both names are read, so that adding or removing another farm ends no session.
-		own := fallbackCookieName("farm " + farm)
-		s.cookie = newFarmCookie(defaultCookieName, own, !isOnlyFarm, nil)
-		s.matchers = append(s.matchers, &sessionMatcher{cookieNames: []string{own, defaultCookieName}, prefersNewest: true})
-	}
+	s.matchers = append(s.matchers, &sessionMatcher{follows: cookie})
 	return s
 }
 
-// FindPin returns the name of the cookie that pins the client to a member of req.Farm, or "".
-func (s *Sessions) FindPin(req *Request) string {
-	for _, name := range []string{s.cookie.fallbackName, s.cookie.name} {
-		for _, value := range req.cookieValues(name) {
-			if IsMark(value) && matchSessionValue(req.farm().Members, value, req.Client) != nil {
-				return name
-			}
-		}
-	}
-	return ""
+// sessionState is what a chain has found out about a request's session.
+type sessionState struct {
+	cookie   *stickyCookie // for the response; may be nil
+	pinnedBy string        // the application's cookie
+	isPinned bool
+	stays    bool // the chain sends the request elsewhere, and the session stays where it is
 }
 
-// pinAction says what happens to a client's pin if another member than its owner responds.
-type pinAction uint8
-
-const (
-	pinUndecided pinAction = iota // the cookie's own rules apply
-	pinStays                      // unless the application starts a new session
-	pinMoves
-)
+// ForgetSession clears what the last chain has found out about the request's session.
+func (r *Request) ForgetSession() {
+	r.session, r.Owner = sessionState{}, nil
+	r.OwnerIsAway, r.hasParsedCookies = false, false
+}
 
 // followPin returns the member that gets the request without the chain's steps, or nil.
 func (c *Chain) followPin(req *Request) *node.Member {
-	req.pinAction, req.AbsentOwner = pinUndecided, nil
-	if c.sessionMatcher == nil {
-		req.Session = SetCookie{cookie: req.Sessions.cookie}
-	}
-	if c.sessionMatcher == nil && !req.Sessions.mayFind(req) {
-		return nil
+	s, cookie := req.Sessions, c.cookie
+	if c.matchers == nil {
+		req.session.cookie, cookie = s.cookie, s.cookie
+		if len(s.matchers) == 1 && !req.hasPinLikeCookie() { // bySession also reads other cookies and the URL
+			return nil
+		}
 	}
 	farm, owner := req.farm(), c.findOwner(req)
-	if owner == nil && !c.hasUnknownPin(req) {
+	if owner != nil || req.hasPinLikeCookie() {
+		farm.NoteSession(req.Now)
+	}
+	if owner == nil && (cookie == nil || !cookie.followsApp() || cookie.findPin(req).token == "") {
 		return nil
 	}
-	knownSince := farm.NoteSession(req.Now)
-	switch isServing := owner != nil && farm.ServesSessions(owner, req.Now) && !wasTried(owner, req.tried); {
-	case c.sessionMatcher == nil && c.hashes:
-		req.pinAction = pinStays
+	req.Owner, req.session.isPinned = owner, true
+	c.noteSessionCookie(req)
+	isServing := owner != nil && farm.ServesSessions(owner, req.Now) && !wasTried(owner, req.tried) &&
+		!(owner.Live.Unreachable(req.Now) && req.isFile())
+	switch isExcluded := owner != nil && !c.admits(req, owner); {
+	case c.matchers == nil && c.hashes:
+		req.session.stays = true
 		return nil
-	case owner == nil: // this agent may have started while the owner is away
-		req.pinAction = choosePinAction(req.Now.Sub(knownSince) >= node.LongAbsence)
-	case c.sessionMatcher != nil && (isServing || !c.admits(req, owner)):
+	case c.matchers != nil && (isServing || isExcluded):
 		return nil
-	case !c.admits(req, owner):
-		req.pinAction = choosePinAction(c.cookie != nil)
+	case isExcluded: // if all paths exclude the owner, the session has lost it
+		hasPath := s.chains == nil || slices.ContainsFunc(s.chains, func(o *Chain) bool { return o.admits(req, owner) })
+		req.session.stays = hasPath && c.cookie == nil
+	case isServing && owner.LosesSession(req.Client):
+		return cmp.Or(c.chooseStandIn(req, owner), owner)
 	case isServing:
-		return c.keepOrLeaveOwner(req, owner)
-	case !activeFallback(owner).IsZero():
-		req.Forward, req.pinAction = activeFallback(owner), pinStays
+		return owner
+	case owner != nil && !activeFallback(owner).IsZero():
+		req.Forward = activeFallback(owner)
+		return nil
+	case req.isFile():
 		return nil
 	default:
-		req.pinAction = choosePinAction(owner.Live.Absence(req.Now) >= node.LongAbsence)
-		req.AbsentOwner = owner
+		req.OwnerIsAway = true
 	}
 	return c.chooseStandIn(req, owner)
 }
 
-func choosePinAction(moves bool) pinAction {
-	if moves {
-		return pinMoves
-	}
-	return pinStays
-}
-
-// keepOrLeaveOwner returns a serving owner, unless it is broken and another member is not.
-func (c *Chain) keepOrLeaveOwner(req *Request, owner *node.Member) *node.Member {
-	if owner.LosesSession(req.Client) {
-		if m := c.chooseStandIn(req, owner); m != nil {
-			req.pinAction = pinMoves
-			return m
-		}
-	}
-	if owner.Replica().Addr != "" { // the cookie may name another address of its name
-		req.pinAction = pinMoves
-	}
-	return owner
-}
-
-// mayFind reports whether the request may name a session. That needs a pin, unless a chain has
-// bySession, which also reads the application's cookie and the URL.
-func (s *Sessions) mayFind(req *Request) bool {
-	return s.matchers[0].name != "" || req.hasPinLikeCookie()
-}
-
 // findOwner returns the member of req.Farm that holds the request's session, whatever its state.
 func (c *Chain) findOwner(req *Request) *node.Member {
-	members := req.farm().Members
-	for i := range c.steps {
-		if s := c.steps[i].sessionMatcher; s != nil {
-			if m := s.findOwner(req, members); m != nil {
-				return m
-			}
-		}
+	matchers := c.matchers
+	if matchers == nil && req.Sessions != nil {
+		matchers = req.Sessions.matchers
 	}
-	if c.sessionMatcher != nil || req.Sessions == nil {
-		return nil
-	}
-	for _, s := range req.Sessions.matchers {
-		if m := s.findOwner(req, members); m != nil {
+	for _, s := range matchers {
+		if m := s.findOwner(req, req.farm().Members); m != nil {
 			return m
 		}
 	}
@@ -151,23 +124,14 @@ func (c *Chain) findOwner(req *Request) *node.Member {
 }
 
 // SessionOwner returns the member of req.Farm to which the chain sends the request's session while
-// that member is in service, or nil. It does not run the chain.
-func (c *Chain) SessionOwner(req *Request) *node.Member {
-	m := c.findOwner(req)
-	if m != nil && c.sessionMatcher == nil && (c.hashes || !c.admits(req, m)) {
-		return nil
+// that member is in service, or nil. It does not run the chain. setAt is larger for a newer pin.
+func (c *Chain) SessionOwner(req *Request) (m *node.Member, setAt int64) {
+	req.found, req.foundFor = pin{}, nil
+	m = c.findOwner(req)
+	if m != nil && c.matchers == nil && (c.hashes || !c.admits(req, m)) {
+		return nil, 0
 	}
-	return m
-}
-
-// hasUnknownPin reports whether a client without an owner has a pin that an application's session has
-// caused. A cookie that every client gets is no sign of a session.
-func (c *Chain) hasUnknownPin(req *Request) bool {
-	cookie := req.Sessions.cookie
-	if c.sessionMatcher != nil {
-		cookie = c.cookie
-	}
-	return cookie != nil && cookie.sessionCookies.plain != nil && cookie.isSent(req)
+	return m, req.found.setAt()
 }
 
 // admits reports whether the chain's filters on names and labels allow m. So must off, for another
@@ -198,24 +162,25 @@ func (c *Chain) chooseStandIn(req *Request, owner *node.Member) (best *node.Memb
 			continue
 		}
 		uniform := (float64(node.Mix(key^m.Hash)>>12) + 0.5) / (1 << 52)
-		if distance := -math.Log(uniform) / m.Weight(); distance < nearest {
+		distance := -math.Log(uniform) / m.Weight()
+		if slices.ContainsFunc(req.pins(), func(p pin) bool { return p.hasLeft(m) }) {
+			distance += 1e9 // it would not get the cookie, which ends a session that the hosts share
+		}
+		if distance < nearest {
 			best, nearest = m, distance
 		}
 	}
 	return best
 }
 
-// hashSession identifies a user by the ID of the session or, if that is not known, by address.
+// hashSession identifies a user by the key of the session. A long one is encrypted, and may change
+// with each response, so the client's address replaces it.
 func hashSession(req *Request) uint64 {
-	address := req.Client.As16()
-	key, best := hashBytes(address[:]), sharedSession
-	for _, c := range req.cookies() {
-		name, value, ok := c.cut()
-		if kind := classifyCookie(name, value); ok && kind > best && !strings.HasPrefix(value, laravelID) {
-			key, best = hashBytes(value), kind
-		}
+	if values := req.cookieValues(req.session.pinnedBy); len(values) > 0 && len(values[0]) <= 128 {
+		return hashBytes(values[0])
 	}
-	return key
+	address := req.Client.As16()
+	return hashBytes(address[:])
 }
 
 // keepOnly makes m the result of the chain. Of the steps, it runs those that only decide how the
@@ -231,27 +196,24 @@ func (c *Chain) keepOnly(req *Request, in []*node.Member, m *node.Member) []*nod
 	return in
 }
 
-// sessionStep names the stage of [Chain.Explain] in which a session decides.
-const sessionStep = "session"
-
 // explainPin returns the stage for a request that followPin has sent to m.
 func (c *Chain) explainPin(req *Request, in []*node.Member, m *node.Member) Stage {
-	owner, note := c.findOwner(req), "holds the session"
+	owner, note := req.Owner, "holds the session"
 	switch {
 	case owner == m:
 	case owner == nil:
-		note = "stands in for the session's member, which is unknown"
+		note = "takes the session, whose member is unknown"
 	case !c.admits(req, owner):
 		note = "stands in for " + owner.Name + ", which the chain excludes"
-	case req.AbsentOwner == nil:
+	case !req.OwnerIsAway:
 		note = "takes the session from " + owner.Name + ", which fails its pages"
-	case owner.MayReturnSoon(req.Now) && owner.Live.Absence(req.Now) < node.SessionWait:
-		note = "stands in for " + owner.Name + ", unless that returns within " +
-			roundAge(node.SessionWait-owner.Live.Absence(req.Now))
 	default:
-		note = "stands in for " + owner.Name + ", which is away"
+		note = "takes the session from " + owner.Name + ", unless that returns within " + roundAge(req.farm().WaitFor(owner, req.Now))
 	}
-	stage := Stage{Step: sessionStep, Kept: []Mark{NewMark(m, note)}, Dropped: []Mark{}}
+	if req.session.pinnedBy != "" {
+		note += "; pinned by " + req.session.pinnedBy
+	}
+	stage := Stage{Step: "session", Kept: []Mark{NewMark(m, note)}, Dropped: []Mark{}}
 	for _, other := range in {
 		if other != m {
 			stage.Dropped = append(stage.Dropped, NewMark(other, sessionElsewhere))

@@ -14,7 +14,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"backhand/candidacy"
-	"backhand/gossip/node"
 	"backhand/proxy/route"
 )
 
@@ -50,10 +49,6 @@ func TestSessionCookie(t *testing.T) {
 		}
 
 		_ = stop[first.body]()
-		if got := l.get("/", cookie); got.body == first.body || len(got.Cookies()) != 1 {
-			t.Errorf("while %s is away, %s answers and gives %v", first.body, got.body, got.Header["Set-Cookie"])
-		}
-		l.pass(node.LongAbsence)
 		moved := l.get("/", cookie)
 		if moved.body == first.body || len(moved.Cookies()) != 2 || moved.Cookies()[1].Value == set[1].Value {
 			t.Errorf("after %s went, %s answers and gives %v", first.body, moved.body, moved.Header["Set-Cookie"])

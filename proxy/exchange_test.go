@@ -58,8 +58,10 @@ func TestExchangeReset(t *testing.T) {
 }
 
 func sampleCookie() candidacy.MemberCookie {
-	set := candidacy.SetCookie{Line: func(*candidacy.Request, *node.Member) string { return "a=b" }}
-	return set.For(nil, nil)
+	chain, _ := candidacy.Builtin().Parse([]string{"addSession"})
+	req := new(candidacy.Request)
+	chain.Select(req, nil)
+	return req.CookieFor(new(node.Member))
 }
 
 // The tests below check robustness against misbehaving members and clients, and against panics.

@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"container/list"
+	"net/http"
 	"net/netip"
 	"strings"
 	"sync"
@@ -35,15 +36,15 @@ type openRequests struct {
 	list list.List // of *OpenRequest, whose strings are valid until they are removed
 }
 
-// markOpen lists the request, or updates its entry. WebSockets and event streams stay open by
-// design, and the front lists a hop.
+// markOpen lists the request, or updates its entry. It omits only what no drain waits for, which
+// is WebSockets and idle event streams. The front lists a hop.
 //
 //go:noinline
 func (x *exchange) markOpen(waitsFor Party) {
 	if x.hop != nil || x.isHedgeCopy || x.copier != nil || !x.countedInFlight || x.finished {
 		return
 	}
-	if x.isDeclaredStream() && x.status != 0 {
+	if x.status == http.StatusSwitchingProtocols || x.at.isIdleEventStream {
 		x.unmarkOpen()
 		return
 	}

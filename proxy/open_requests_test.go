@@ -46,3 +46,30 @@ func TestOpenRequests(t *testing.T) {
 		}
 	})
 }
+
+// A drain waits for these streams.
+func TestBusyStreamsAreListed(t *testing.T) {
+	for _, tc := range []struct {
+		method string
+		pause  time.Duration
+	}{{"GET", 100 * time.Millisecond}, {"POST", 2 * time.Second}} {
+		inLab(t, func(t *testing.T, l *lab) {
+			l.serve(localOriginAddr, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+				w.Header().Set("Content-Type", "text/event-stream")
+				for end := time.Now().Add(10 * time.Second); time.Now().Before(end); time.Sleep(tc.pause) {
+					_, _ = io.WriteString(w, "data: 1\n\n")
+					_ = http.NewResponseController(w).Flush()
+				}
+			}))
+			l.addNode("front", frontAddr)
+			l.addPhysical("web", "www1", "http://"+localOriginAddr)
+			front := l.serveAgent("front", frontAddr, l.webSite())
+			time.AfterFunc(5050*time.Millisecond, func() { // between two writes
+				if _, total := front.OpenRequests(10); total != 1 {
+					t.Errorf("%+v: %d requests are listed", tc, total)
+				}
+			})
+			l.send(rawRequest(tc.method, "/events", "Accept: text/event-stream"))
+		})
+	}
+}

@@ -213,6 +213,9 @@ func (h *Proxy) InFlight() int { return int(h.inFlight.n.Load()) }
 // Tunnels returns how many of the requests in flight are upgraded connections, such as WebSockets.
 func (h *Proxy) Tunnels() int { return int(h.tunnels.Load()) }
 
+// IdleEventStreams returns how many of them are event streams without a steady flow of data.
+func (h *Proxy) IdleEventStreams() int { return int(h.idleEvents.Load()) }
+
 // HasOnlyIdleStreams reports whether clients have requests in flight, and all are tunnels or event
 // streams without a steady flow of data.
 func (h *Proxy) HasOnlyIdleStreams() bool {

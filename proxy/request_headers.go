@@ -28,7 +28,7 @@ func (x *exchange) appendHead(b []byte, at *attempt) []byte {
 			continue
 		}
 		switch {
-		case f.ID == h1.Cookie && x.site.filtersCookies:
+		case f.ID == h1.Cookie && (x.site.filtersCookies || at.cookie.HidesAny()):
 			b = x.appendCookies(b, f, at)
 			continue
 		case f.ID == h1.Via && !x.sendsVia(at):

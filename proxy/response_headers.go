@@ -42,9 +42,7 @@ func (x *exchange) sendHeader(source filter.Source, page *errorpage.Page) (filte
 	x.routes, x.accessRoutes = nil, nil // the response may last for many reloads
 	clear(x.routesBuf[:])
 	x.prepareHopHeaders(refusal)
-	if source != filter.FromAgent {
-		x.addSessionCookie()
-	}
+	hasPins := source != filter.FromAgent && x.addPins()
 	if page != nil {
 		page.SetHeaders(x.res)
 	}
@@ -58,6 +56,9 @@ func (x *exchange) sendHeader(source filter.Source, page *errorpage.Page) (filte
 		via, body = x.rules.EditResponse(filter.Response{
 			Head: x.res, Source: source, Member: x.at.memberName(), Via: via, Body: body,
 		})
+	}
+	if hasPins {
+		x.hidePinsFromCaches()
 	}
 	if x.visit != nil && source != filter.FromAgent {
 		x.endVisit(isFromOrigin)

@@ -1,9 +1,7 @@
 package proxy
 
 import (
-	"net/http"
 	"slices"
-	"strings"
 
 	"backhand/candidacy"
 	"backhand/proxy/h1"
@@ -51,60 +49,51 @@ func (s *site) sessionsOf(farm string, rt *balancedRoute, sticky *bool) *candida
 	return candidacy.NewSessions(farm, false, nil) // a fallback, or the farm of a routing cookie
 }
 
-// addSessionCookie pins the client to the responding member, if it should be. A failing member gets
-// no client.
-func (x *exchange) addSessionCookie() {
+// addPins adds the cookies that keep the client's sessions on the responding member, and reports
+// whether there are any. The agent's own fetch of a copy gets none.
+func (x *exchange) addPins() bool {
 	c := &x.at.cookie
-	if x.res.Status < 500 && (c.IsDue(x.res.Has(h1.Expires)) || (c.Name() != "" && x.res.Has(h1.SetCookie))) {
-		x.addPin()
-	}
+	return c.IsSet() && x.copier == nil &&
+		(x.res.Has(h1.SetCookie) || c.IsDue(x.res.Has(h1.Expires), x.route.Split != nil)) && x.editCookies()
 }
 
 //go:noinline
-func (x *exchange) addPin() {
-	res := candidacy.Response{Expires: headers.UnsafeString(x.res.Value(h1.Expires)), Method: x.outcome.Method, Now: x.now}
-	res.IsForm = res.Method == http.MethodPost && x.purpose().IsPageLoad()
+func (x *exchange) editCookies() bool {
+	c := &x.at.cookie
+	res := candidacy.Response{
+		Expires: headers.UnsafeString(x.res.Value(h1.Expires)), Path: x.path.Raw,
+		IsFailure: x.res.Status >= 500, IsPublic: headers.IsPublic(x.res), Now: x.now,
+	}
 	for i := range x.res.Fields {
 		if f := &x.res.Fields[i]; f.ID == h1.SetCookie && !f.Named {
-			res.SetCookies = append(res.SetCookies, headers.UnsafeString(f.Value))
-		}
-	}
-	if len(res.SetCookies) > 0 {
-		res.Request = &headers.RequestValues{Section: &x.req.Section}
-	}
-	lines := x.at.cookie.Lines(&res)
-	if len(lines) > 0 && x.route != nil && x.route.Split != nil {
-		lines = x.unpinOtherSides(lines)
-	}
-	for _, line := range lines {
-		x.res.Fields = append(x.res.Fields, h1.Field{Name: []byte("Set-Cookie"), Value: []byte(line), ID: h1.SetCookie})
-	}
-}
-
-// unpinOtherSides adds the Set-Cookie values that end the client's pins in the other farms of a
-// split. Its session has left them, and must not be drawn back when their shares change.
-func (x *exchange) unpinOtherSides(lines []string) []string {
-	i := slices.IndexFunc(lines, func(line string) bool { return candidacy.IsMark(cookieValue(line)) })
-	if i < 0 {
-		return lines
-	}
-	own, rest, _ := strings.Cut(lines[i], "=")
-	sc, snap := x.h.getScratch(), x.h.cfg.Snapshot()
-	defer x.h.putScratch(sc)
-	sc.setRequest(x)
-	for farm := range x.route.Split {
-		sc.req.Farm = x.site.farmOf(snap, farm)
-		if s := x.site.sessionsOf(farm, nil, nil); s != nil && farm != x.outcome.Farm {
-			if name := s.FindPin(&sc.req); name != "" && name != own {
-				lines = append(lines, name+"="+rest) // that farm has no such member
+			f.Named = c.Withholds(headers.UnsafeString(f.Value), &res) // drops it
+			if !f.Named {
+				res.SetCookies = append(res.SetCookies, headers.UnsafeString(f.Value))
 			}
 		}
 	}
-	return lines
+	sc, snap := x.h.getScratch(), x.h.cfg.Snapshot()
+	defer x.h.putScratch(sc)
+	sc.setRequest(x)
+	sc.req.Farm = x.site.farmOf(snap, x.outcome.Farm)
+	for farm := range x.route.Split {
+		if farm != x.outcome.Farm {
+			res.OtherSides = append(res.OtherSides, x.site.farmOf(snap, farm))
+		}
+	}
+	lines := c.Lines(&sc.req, &res)
+	for _, line := range lines {
+		x.res.Fields = append(x.res.Fields, h1.Field{Name: []byte("Set-Cookie"), Value: []byte(line), ID: h1.SetCookie})
+	}
+	return len(lines) > 0
 }
 
-func cookieValue(setCookie string) string {
-	pair, _, _ := strings.Cut(setCookie, ";")
-	_, value, _ := strings.Cut(pair, "=")
-	return value
+// hidePinsFromCaches makes a response with pins private, whatever a rule says about caching, unless
+// a rule has removed its cookies. A shared cache would send everybody to one member.
+//
+//go:noinline
+func (x *exchange) hidePinsFromCaches() {
+	if slices.ContainsFunc(x.res.Fields, func(f h1.Field) bool { return f.ID == h1.SetCookie && !f.Named }) {
+		headers.MakePrivate(x.res)
+	}
 }

@@ -4,9 +4,12 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"net/http/cookiejar"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -20,9 +23,10 @@ import (
 // server responds with its name, and with the headers that the query asks for.
 type sessionLab struct {
 	*lab
-	front   *Proxy
-	servers map[string]*http.Server
-	addrs   map[string]string
+	front    *Proxy
+	servers  map[string]*http.Server
+	addrs    map[string]string
+	statuses sync.Map // of all responses, by server
 }
 
 func inSessionLab(t *testing.T, test func(*testing.T, *sessionLab)) {
@@ -45,33 +49,69 @@ func inSessionLab(t *testing.T, test func(*testing.T, *sessionLab)) {
 func (s *sessionLab) start(name string) {
 	s.servers[name] = s.serve(s.addrs[name], http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		maps.Copy(w.Header(), r.URL.Query())
+		w.Header().Set("Got-Cookie", r.Header.Get("Cookie"))
+		if status, err := strconv.Atoi(r.URL.Query().Get("Status")); err == nil {
+			w.WriteHeader(status)
+		} else if status, ok := s.statuses.Load(name); ok {
+			w.WriteHeader(status.(int))
+		}
 		fmt.Fprint(w, name)
 	}))
 }
 
-// browser keeps cookies by name.
+func (s *sessionLab) stop(name string) { _ = s.servers[name].Close() }
+
+// browser keeps the cookies of all sites in example.com.
 type browser struct {
 	*lab
-	cookies map[string]string
+	jar  http.CookieJar
+	host string
+	last *http.Response
 }
 
-func (s *sessionLab) newBrowser() *browser { return &browser{s.lab, map[string]string{}} }
+func newBrowser(l *lab) *browser {
+	jar, _ := cookiejar.New(nil)
+	return &browser{lab: l, jar: jar, host: "www.example.com"}
+}
 
-func (b *browser) cookieHeader() string {
-	var pairs []string
-	for _, name := range slices.Sorted(maps.Keys(b.cookies)) {
-		pairs = append(pairs, name+"="+b.cookies[name])
+func (s *sessionLab) newBrowser() *browser { return newBrowser(s.lab) }
+
+func (b *browser) url(path string) *url.URL {
+	return &url.URL{Scheme: "http", Host: b.host, Path: path}
+}
+
+// store adds Set-Cookie values to the jar.
+func (b *browser) store(lines ...string) {
+	b.jar.SetCookies(b.url("/"), (&http.Response{Header: http.Header{"Set-Cookie": lines}}).Cookies())
+}
+
+func (b *browser) cookieHeader(path string) string {
+	r := http.Request{Header: http.Header{}}
+	for _, c := range b.jar.Cookies(b.url(path)) {
+		r.AddCookie(c)
 	}
-	return strings.Join(pairs, "; ")
+	return r.Header.Get("Cookie")
 }
 
 // visit returns the name of the server that has responded. That server sets the given cookies.
 func (b *browser) visit(path string, set ...string) string {
-	r := b.get(path+"?"+url.Values{"Set-Cookie": set}.Encode(), "Cookie: "+b.cookieHeader())
-	for _, c := range r.Cookies() {
-		b.cookies[c.Name] = c.Value
-	}
+	return b.request("GET", path, url.Values{"Set-Cookie": set})
+}
+
+// request is like visit, with any method and response headers.
+func (b *browser) request(method, path string, response url.Values) string {
+	r := b.send(fmt.Sprintf("%s %s?%s HTTP/1.1\nHost: %s\nCookie: %s\nContent-Length: 0\n\n",
+		method, path, response.Encode(), b.host, b.cookieHeader(path)))
+	b.last = r.Response
+	b.jar.SetCookies(b.url(path), r.Cookies())
 	return r.body
+}
+
+func (b *browser) wantServers(path, want string) {
+	b.t.Helper()
+	if got := b.servers(path); got != want {
+		b.t.Errorf("%s reaches %s, want %s; the cookies are %s", path, got, want, b.cookieHeader(path))
+	}
 }
 
 // servers returns the servers that 20 requests reach, in alphabetical order.
@@ -83,48 +123,16 @@ func (b *browser) servers(path string) string {
 	return strings.Join(slices.Sorted(maps.Keys(seen)), " ")
 }
 
-const moodleSession = "MoodleSession=8fq2k4n6d0b1c7e9r3t5"
-
-func TestWhichCookiesPin(t *testing.T) {
-	const id = "8fq2k4n6d0b1c7e9r3t5u2v4w6"
-	for _, tc := range []struct {
-		name, cookie, expires string
-		pins                  bool
-	}{
-		{name: "PHP", cookie: "PHPSESSID=" + id, pins: true},
-		{name: "Moodle", cookie: "MoodleSession=" + id, pins: true},
-		{name: "Nextcloud", cookie: "oc7x2k9q1z4m=" + id + "; HttpOnly", pins: true},
-		{name: "Java", cookie: "JSESSIONID=0A1B2C3D4E5F6A7B.node1", pins: true},
-		{name: "Laravel", cookie: "shop_session=eyJpdiI6" + strings.Repeat("a", 300) + "; Max-Age=7200; HttpOnly", pins: true},
-		{name: "Express", cookie: "shop=s%3A" + id + ".signature; HttpOnly", pins: true},
-		{name: "a prefix", cookie: "__Host-shopsid=" + id + "; Secure; Path=/", pins: true},
-		{name: "PHP under Django's name", cookie: "sessionid=" + id, expires: "Thu, 19 Nov 1981 08:52:00 GMT", pins: true},
-		{name: "Django", cookie: "sessionid=" + id + "; Max-Age=1209600; HttpOnly"},
-		{name: "Django's form token", cookie: "csrftoken=" + id},
-		{name: "Rails", cookie: "_shop_session=" + id + "--" + id + "; HttpOnly"},
-		{name: "WordPress", cookie: "wordpress_logged_in_" + id + "=ann%7C1700000000%7C" + id + "; HttpOnly"},
-		{name: "WooCommerce", cookie: "wp_woocommerce_session_" + id + "=" + id},
-		{name: "Flask", cookie: "session=eyJ1c2VyIjoxfQ.ZaBcDe." + id + "; HttpOnly"},
-		{name: "a tracker", cookie: "visitor=" + id + "; Max-Age=31536000"},
-		{name: "a preference", cookie: "language=de"},
-		{name: "a flag", cookie: "has_session=1"},
-		{name: "a logout", cookie: "MoodleSession=" + id + "; Max-Age=0"},
-	} {
-		inSessionLab(t, func(t *testing.T, s *sessionLab) {
-			r := s.get("/?" + url.Values{"Set-Cookie": {tc.cookie}, "Expires": {tc.expires}}.Encode())
-			isPin := func(c *http.Cookie) bool { return c.Name == "BACKHAND" }
-			if got := slices.ContainsFunc(r.Cookies(), isPin); got != tc.pins {
-				t.Errorf("%s: the response has %q, want a pin: %v", tc.name, r.Header["Set-Cookie"], tc.pins)
-			}
-		})
-	}
-}
+const (
+	moodleSession = "MoodleSession=8fq2k4n6d0b1c7e9r3t5"
+	allServers    = "w1 w2 w3"
+)
 
 func TestEveryChainOfAFarmFollowsItsSessions(t *testing.T) {
 	inSessionLab(t, func(t *testing.T, s *sessionLab) {
 		b := s.newBrowser()
-		if got := b.servers("/"); got != "w1 w2 w3" || len(b.cookies) > 0 {
-			t.Fatalf("without a session, the client reaches %s and has %v", got, b.cookies)
+		if got := b.servers("/"); got != "w1 w2 w3" || b.cookieHeader("/") != "" {
+			t.Fatalf("without a session, the client reaches %s and has %v", got, b.cookieHeader("/"))
 		}
 		owner := b.visit("/login", moodleSession)
 		other := map[bool]string{true: "w2", false: "w1"}[owner == "w1"]
@@ -161,8 +169,8 @@ func TestEveryChainOfAFarmFollowsItsSessions(t *testing.T) {
 				t.Errorf("%s reaches %s, want %s", tc[0], got, tc[1])
 			}
 		}
-		e := s.front.Explain(Question{Host: "example.com", Target: "/thumbnails", Header: http.Header{"Cookie": {b.cookieHeader()}}})
-		if got := fmt.Sprint(e); !strings.Contains(got, "holds the session") {
+		e := s.front.Explain(Question{Host: b.host, Target: "/thumbnails", Header: http.Header{"Cookie": {b.cookieHeader("/")}}})
+		if got := fmt.Sprint(e); !strings.Contains(got, "holds the session; pinned by MoodleSession") {
 			t.Errorf("explain does not mention the session: %s", got)
 		}
 	})
@@ -176,8 +184,8 @@ func TestFarmWithoutPinning(t *testing.T) {
 		site.UnpinnedFarms = map[string]bool{"web": true}
 		s.front.SetSite(site)
 		free.visit("/", moodleSession)
-		if got := pinned.servers("/"); got != "w1 w2 w3" || len(free.cookies) != 1 {
-			t.Errorf("a pinned client reaches %s, and a new one has %v", got, free.cookies)
+		if got := pinned.servers("/"); got != "w1 w2 w3" || free.cookieHeader("/") != moodleSession {
+			t.Errorf("a pinned client reaches %s, and a new one has %v", got, free.cookieHeader("/"))
 		}
 	})
 }
@@ -198,119 +206,269 @@ func TestByHashRunsAsWritten(t *testing.T) {
 	})
 }
 
-func TestRequestsWaitForTheRestartOfTheirMember(t *testing.T) {
+func TestPinLastsAndReachesAsItsCookie(t *testing.T) {
 	inSessionLab(t, func(t *testing.T, s *sessionLab) {
+		const visitor = "visitor=3f9a1c07be52d8e4a6b0c2d1; Path=/; Max-Age=31536000; HttpOnly"
 		b := s.newBrowser()
-		owner := b.visit("/", moodleSession)
-		_ = s.servers[owner].Close()
-		begun := time.Now()
-		if got := s.newBrowser().servers("/"); strings.Contains(got, owner) || time.Since(begun) > time.Second {
-			t.Errorf("a client without a session reaches %s after %v", got, time.Since(begun))
-		}
-		time.AfterFunc(5*time.Second, func() { s.start(owner) })
-		got := b.visit("/")
-		if o := s.outcome(); got != owner || o.Hold != heldForSession || o.Held < 5*time.Second || o.Held > 6*time.Second {
-			t.Errorf("a session on %s reaches %s after waiting for %v (%q)", owner, got, o.Held, o.Hold)
+		b.visit("/", visitor)
+		b.wantServers("/", allServers)
+
+		owner := b.visit("/shop/login", moodleSession+"; Max-Age=600; Domain=example.com")
+		b.visit("/shop/compare", "list=9c1f04ab7e3d5208; Max-Age=60; Domain=example.com")
+		s.pass(599 * time.Second)
+		b.host = "cdn.example.com"
+		b.wantServers("/shop/cart", owner)
+		b.host = "www.example.com"
+		b.wantServers("/blog", allServers)
+		s.pass(3 * time.Second)
+		b.wantServers("/shop/cart", allServers)
+
+		b.visit("/", moodleSession)
+		b.store("MoodleSession=; Max-Age=0") // by a script
+		b.wantServers("/", allServers)
+
+		b.visit("/", moodleSession)
+		b.visit("/", "MoodleSession=deleted; Max-Age=0")
+		if got := b.cookieHeader("/"); strings.Contains(got, "BACKHAND") {
+			t.Errorf("after a logout, the client has %s", got)
 		}
 	})
 }
 
-func TestStandInServesASessionUntilItsMemberReturns(t *testing.T) {
-	for _, tc := range []struct {
-		name    string
-		absence time.Duration
-		set     []string // by the stand-in
-		moves   bool
-	}{
-		{name: "short absence", absence: time.Minute},
-		{name: "the same session", absence: time.Minute, set: []string{moodleSession}},
-		{name: "another cookie", absence: time.Minute, set: []string{"language=de"}},
-		{name: "a new session", absence: time.Minute, set: []string{moodleSession + "x"}, moves: true},
-		{name: "long absence", absence: node.LongAbsence, moves: true},
-	} {
-		t.Run(tc.name, func(t *testing.T) {
-			inSessionLab(t, func(t *testing.T, s *sessionLab) {
-				b := s.newBrowser()
-				owner := b.visit("/", moodleSession)
-				_ = s.servers[owner].Close()
-				begun := time.Now()
-				standIn := b.servers("/")
-				if took := time.Since(begun); len(standIn) != 2 || standIn == owner || took.Round(time.Second) != node.SessionWait {
-					t.Fatalf("20 requests of a session on %s reach %s in %v", owner, standIn, took)
+func TestApplicationsInOneFarmKeepTheirOwnMembers(t *testing.T) {
+	inSessionLab(t, func(t *testing.T, s *sessionLab) {
+		for range 8 {
+			b := s.newBrowser()
+			b.visit("/checkout/", "state=9c1f04ab7e3d5208")
+			wiki := b.visit("/wiki/", "wiki_session=8fq2k4n6d0b1c7e9r3t5")
+			shop := b.visit("/", "PHPSESSID=1")
+			b.visit("/wiki/", "PHPSESSID=1; Path=/")
+			b.wantServers("/wiki/", wiki)
+			b.wantServers("/checkout/", shop)
+			b.wantServers("/", shop)
+		}
+	})
+}
+
+// A login by another site's form comes without the cookies that have SameSite, and so without their
+// pins.
+func TestPinsForOnePlaceComeTogether(t *testing.T) {
+	inSessionLab(t, func(t *testing.T, s *sessionLab) {
+		for range 8 {
+			b, crossSite := s.newBrowser(), s.newBrowser()
+			b.visit("/", "PHPSESSID=1")
+			s.pass(time.Second)
+			owner := crossSite.visit("/", moodleSession+"; Max-Age=100")
+			b.store(crossSite.last.Header["Set-Cookie"]...)
+			b.wantServers("/", owner)
+			s.pass(200 * time.Second)
+			b.wantServers("/", owner)
+		}
+	})
+}
+
+func TestSessionWithoutAPinGetsOne(t *testing.T) {
+	const fromPHP = "Thu, 19 Nov 1981 08:52:00 GMT"
+	inSessionLab(t, func(t *testing.T, s *sessionLab) {
+		for range 8 {
+			known, other := s.newBrowser(), s.newBrowser()
+			known.store("PHPSESSID=1")
+			known.wantServers("/", known.visit("/"))
+			other.store("_hjSession_1=9c1f04ab7e3d5208", "oc7x2k9q=8fq2k4n6d0b1c7e9r3t5")
+			other.wantServers("/", allServers)
+			other.wantServers("/", other.request("GET", "/", url.Values{"Expires": {fromPHP}}))
+
+			// The guessed pin must not overrule a later one with the cookie's real attributes.
+			known.store("PHPSESSID=; Max-Age=0", "PHPSESSID=1; Domain=example.com")
+			known.visit("/", "PHPSESSID=; Max-Age=0; Domain=example.com")
+			known.wantServers("/", known.visit("/", "PHPSESSID=2; Domain=example.com"))
+		}
+	})
+}
+
+func TestNoSharedCacheCanStoreAPin(t *testing.T) {
+	const public = "public, max-age=60"
+	for _, chain := range [][]string{{"byRandom"}, {"bySession", "byRandom", "addSession"}} {
+		inSessionLab(t, func(t *testing.T, s *sessionLab) {
+			s.front.SetSite(&Settings{Routes: s.routes(
+				route.Route{Path: "/", Farm: "web", Chain: s.chain(chain...)},
+				route.Route{Path: "/rule", ResponseFields: []route.Field{{Name: "Cache-Control", Value: public}}},
+			)})
+			want := func(b *browser, path string, response url.Values, isPinned bool) string {
+				t.Helper()
+				server := b.request("GET", path, response)
+				hasPin := strings.Contains(fmt.Sprint(b.last.Header["Set-Cookie"]), "BACKHAND")
+				if caching := b.last.Header.Get("Cache-Control"); hasPin != isPinned || (caching == public) == isPinned {
+					t.Errorf("%v: %s?%v has %q and %q", chain, path, response, caching, b.last.Header["Set-Cookie"])
 				}
-				s.pass(tc.absence)
-				if got := b.visit("/", tc.set...); got != standIn {
-					t.Errorf("the stand-in was %s, and is now %s", standIn, got)
-				}
-				s.start(owner)
-				s.pass(time.Minute)
-				if got, want := b.servers("/"), map[bool]string{true: standIn, false: owner}[tc.moves]; got != want {
-					t.Errorf("after the return of %s, the client reaches %s, want %s", owner, got, want)
-				}
-			})
+				return server
+			}
+			cacheable := url.Values{"Cache-Control": {public}}
+			b := s.newBrowser()
+			want(b, "/", cacheable, false)
+			b.store("PHPSESSID=1")
+			want(b, "/", cacheable, false)
+			want(b, "/rule/a.css", nil, false)
+			owner := want(b, "/rule", nil, true)
+			want(b, "/", cacheable, false)
+			s.stop(owner)
+			want(b, "/", cacheable, true)
+			want(s.newBrowser(), "/", url.Values{"Cache-Control": {public}, "Set-Cookie": {moodleSession}}, true)
 		})
 	}
 }
 
-// PHP accepts the client's ID for a new session, so a login on the stand-in sets no cookie.
-func TestFormOnAStandInMovesAPHPSession(t *testing.T) {
-	const browserAccept, fromPHP = "text/html,application/xhtml+xml", "Thu, 19 Nov 1981 08:52:00 GMT"
+func TestPathThatGoesElsewhereMovesNothing(t *testing.T) {
+	const laravel = "shop_session=eyJpdiI6"
 	for _, tc := range []struct {
-		name, method, accept, expires string
-		moves                         bool
+		name, login, elsewhere string
+		moves                  bool
 	}{
-		{"a login", "POST", browserAccept, fromPHP, true},
-		{"a page", "GET", browserAccept, fromPHP, false},
-		{"a script's heartbeat", "POST", "*/*", fromPHP, false},
-		{"a form without a session", "POST", browserAccept, "0", false},
+		{name: "no cookie", login: moodleSession, elsewhere: "a=1"},
+		{name: "the same key", login: moodleSession, elsewhere: moodleSession + "; Max-Age=600"},
+		{name: "a key that always changes", login: laravel + "AAAA1111", elsewhere: laravel + "BBBB2222"},
+		{name: "another cookie", login: moodleSession, elsewhere: "list=9c1f04ab7e3d5208"},
+		{name: "a new session", login: moodleSession, elsewhere: "MoodleSession=0b1c7e9r3t58fq2k4n6d", moves: true},
 	} {
-		t.Run(tc.name, func(t *testing.T) {
-			inSessionLab(t, func(t *testing.T, s *sessionLab) {
-				b := s.newBrowser()
-				owner := b.visit("/", "PHPSESSID=8fq2k4n6d0b1c7e9r3t5")
-				_ = s.servers[owner].Close()
-				standIn := b.visit("/")
-				r := s.send(rawRequest(tc.method, "/?Expires="+url.QueryEscape(tc.expires), "Accept: "+tc.accept, "Cookie: "+b.cookieHeader()))
-				for _, c := range r.Cookies() {
-					b.cookies[c.Name] = c.Value
-				}
-				s.start(owner)
-				s.pass(time.Minute)
-				if got, want := b.servers("/"), map[bool]string{true: standIn, false: owner}[tc.moves]; got != want {
-					t.Errorf("after the return of %s, the client reaches %s, want %s", owner, got, want)
-				}
-			})
+		inSessionLab(t, func(t *testing.T, s *sessionLab) {
+			b := s.newBrowser()
+			want := b.visit("/", tc.login)
+			other := map[bool]string{true: "w2", false: "w1"}[want == "w1"]
+			s.front.SetSite(&Settings{Routes: s.routes(
+				route.Route{Path: "/", Farm: "web", Chain: s.chain("byRandom")},
+				route.Route{Path: "/admin", Chain: s.chain("byHostname " + other)},
+			)})
+			b.visit("/admin/a.css", "MoodleSession=aaaa1111bbbb2222; Path=/")
+			b.visit("/admin", tc.elsewhere)
+			if tc.moves {
+				want = other
+			}
+			if got := b.servers("/"); got != want {
+				t.Errorf("%s: the session is on %s, want %s", tc.name, got, want)
+			}
 		})
 	}
 }
 
-func TestNoRequestWaitsForADeadHost(t *testing.T) {
-	inLab(t, func(t *testing.T, l *lab) {
-		l.reg = candidacy.Builtin()
-		l.addNode("front", frontAddr)
-		for i, name := range []string{"a", "b"} {
-			l.addNode(name, fmt.Sprintf("10.0.0.%d:80", i+2), "web")
+func TestSessionLeavesAMemberThatAllPathsExclude(t *testing.T) {
+	inSessionLab(t, func(t *testing.T, s *sessionLab) {
+		b := s.newBrowser()
+		other := map[bool]string{true: "w2", false: "w1"}[b.visit("/", moodleSession) == "w1"]
+		s.front.SetSite(s.webSite("byHostname " + other))
+		b.visit("/logout")
+		s.front.SetSite(s.webSite("byRandom"))
+		b.wantServers("/", other)
+	})
+}
+
+func TestPinsFollowASessionToTheOtherSideOfASplit(t *testing.T) {
+	inSessionLab(t, func(t *testing.T, s *sessionLab) {
+		split := func(web, api int) {
+			s.front.SetSite(&Settings{Routes: s.routes(
+				route.Route{Path: "/", Split: route.Split{"web": web, "api": api}, Chain: s.chain("byRandom")},
+			)})
 		}
-		for i, name := range []string{"a", "b"} {
-			origin := fmt.Sprint("127.0.0.1:808", i)
-			l.serve(origin, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				maps.Copy(w.Header(), r.URL.Query())
-				fmt.Fprint(w, name)
-			}))
-			l.serveAgent(name, fmt.Sprintf("10.0.0.%d:80", i+2), &Settings{Origins: []*Origin{newTestOrigin("web", origin)}})
+		b := s.newBrowser()
+		split(100, 0)
+		owner := b.visit("/", moodleSession+"; Domain=example.com")
+		split(1, 99)
+		b.wantServers("/", owner)
+		split(0, 100)
+		owner = b.visit("/")
+		split(99, 1)
+		b.host = "m.example.com"
+		b.wantServers("/", owner)
+		split(100, 0)
+		owner = b.visit("/")
+		split(1, 99)
+		b.wantServers("/", owner)
+	})
+}
+
+// The farm api stands for another cluster in the same domain.
+func TestNoOtherClusterReplacesAPin(t *testing.T) {
+	for _, tc := range [][2]string{{"forum", "www.example.com"}, {"web", "forum.example.com"}} {
+		inSessionLab(t, func(t *testing.T, s *sessionLab) {
+			site := s.webSite("byRandom")
+			site.Cluster = "web"
+			s.front.SetSite(site)
+			b := s.newBrowser()
+			owner, shop := b.visit("/", "JSESSIONID=1; Domain=example.com"), s.staticServers
+			s.staticServers = nil
+			s.addPhysical("web", "a1", "http://"+s.addrs["a1"])
+			s.setView("front", nil, nil)
+			site.Cluster, b.host = tc[0], tc[1]
+			s.front.SetSite(site)
+			b.visit("/")
+			if got := b.visit("/", "forum_sid=9c1f04ab7e3d5208; Domain=example.com"); got != "a1" {
+				t.Fatalf("the forum is %s", got)
+			}
+			s.staticServers = shop
+			s.setView("front", nil, nil)
+			site.Cluster, b.host = "web", "www.example.com"
+			s.front.SetSite(site)
+			b.wantServers("/", owner)
+		})
+	}
+}
+
+// stickyOf returns the cookie with which release 2.0 pins a client to a server.
+func (s *sessionLab) stickyOf(name string) string {
+	members := s.front.cfg.Snapshot().Farm("web").Members
+	i := slices.IndexFunc(members, func(m *node.Member) bool { return m.Name == name })
+	return fmt.Sprintf("BACKHAND=m%016x", members[i].Hash)
+}
+
+func TestPinsOfThePreviousRelease(t *testing.T) {
+	inSessionLab(t, func(t *testing.T, s *sessionLab) {
+		wantSticky := func(b *browser, server string) {
+			t.Helper()
+			if got := b.cookieHeader("/"); strings.Count(got, "BACKHAND=") != 1 || !strings.Contains(strings.ToLower(got), strings.ToLower(s.stickyOf(server))) {
+				t.Errorf("the cookies %s do not lead the previous release to %s", got, server)
+			}
 		}
-		front := l.serveAgent("front", frontAddr, l.webSite("byHostname ^a$"))
-		b := &browser{l, map[string]string{}}
-		b.visit("/", moodleSession)
-		front.SetSite(l.webSite("auto"))
-		l.net.SetBlackholed("10.0.0.2:80", true)
-		dead := l.nodes[1]
-		l.pass(10 * time.Second)
-		l.nodes[1] = dead
-		l.setView("front", nil, nil)
-		begun := time.Now()
-		if got := b.servers("/"); got != "b" || time.Since(begun) > time.Second {
-			t.Errorf("a session on a dead host reaches %s in %v", got, time.Since(begun))
+		const scope = "; Domain=example.com; Max-Age=86400"
+		b := s.newBrowser()
+		b.store(s.stickyOf("w1")+scope, "BACKHAND_SCOPE=.example.com"+scope)
+		b.wantServers("/", allServers)
+		b.store(moodleSession + scope)
+		b.visit("/", "list=9c1f04ab7e3d5208; Max-Age=60; Domain=example.com")
+		s.pass(time.Hour)
+		b.wantServers("/", "w1")
+		s.stop("w1")
+		standIn := b.visit("/")
+		s.start("w1")
+		s.pass(time.Hour)
+		b.wantServers("/", standIn)
+		wantSticky(b, standIn)
+
+		for range 8 {
+			b := s.newBrowser()
+			b.store(s.stickyOf("w1")+scope, "BACKHAND_SCOPE=.example.com"+scope) // its session has ended
+			owner := b.visit("/", moodleSession)
+			b.wantServers("/", owner)
+			wantSticky(b, owner)
+			b.store(s.stickyOf("w2")) // an old front moves the session
+			b.wantServers("/", "w2")
+			b.visit("/", moodleSession)
+			b.wantServers("/", "w2")
+			wantSticky(b, "w2")
 		}
+
+		// The pin that moves is not that of Django's session, which a member would then be denied.
+		b = s.newBrowser()
+		b.store(s.stickyOf("w2"), "sessionid=8fq2k4n6d0b1c7e9r3t5")
+		s.stop("w2")
+		b.visit("/")
+		s.start("w2")
+		if got := b.cookieHeader("/"); strings.Count(got, "|") > 0 {
+			t.Errorf("Django's user has a pin: %s", got)
+		}
+
+		// A cache in front may pass only the cookies that it knows.
+		b = s.newBrowser()
+		owner := b.visit("/", moodleSession)
+		b.store(b.last.Cookies()[1].Name + "=; Max-Age=0")
+		b.wantServers("/", owner)
 	})
 }

@@ -73,6 +73,8 @@ type Settings struct {
 	ReloadPage bool
 	// Cookie is the routing cookie with which applications direct requests. nil disables it.
 	Cookie *Cookie
+	// Cluster is the name of the cluster, which is a part of the names of its pins.
+	Cluster string
 	// UnpinnedFarms has the farms whose clients are not kept on the member with their session, except
 	// on routes with [route.Rules.Sticky].
 	UnpinnedFarms map[string]bool

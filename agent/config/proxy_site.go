@@ -25,7 +25,7 @@ func (c *Config) Site() (*proxy.Settings, error) {
 	site := new(c.Proxy.Settings)
 	site.BufferDir = cmp.Or(site.BufferDir, c.Node.StateDir)
 	site.Routes = routes
-	site.Cookie = c.Cookie
+	site.Cluster, site.Cookie = c.Cluster, c.Cookie
 	site.HTTPSPort = c.HTTPSPort
 	site.NamedPages = c.CheckPages
 	site.ListsAllNames = c.listsAllNames()

@@ -67,7 +67,8 @@
 //     TestGuaranteeGuessedCapacityYieldsToMeasurements.
 //   - Sessions leave a broken member (session_failures.go): only clients that have met a failure,
 //     unless it is demoted. TestRandomSessionFaults.
-//   - Sessions stay in a shared fault (doubted.go): 10 s. TestSessionsStayWhileChecksFailInTurn.
+//   - Sessions wait for a member that is away (absence.go): 15 s, or 90 s if that is planned.
+//     TestRandomUsersCannotTellAFarmFromOneServer.
 //   - Long polls (activity.go, proxy/activity.go): a verdict lasts 30 s.
 //     TestWorkloadsWithIdleStreams.
 //   - Stalled members (proxy/overdue.go): ends with a timely response.

@@ -16,6 +16,9 @@ type Farm struct {
 	Weighted   bool         // the candidates' weights differ
 	Others     OtherMembers // aggregates of the members that are not listed
 
+	// HasNoStandIn says that no member is known to work, so that no session may move.
+	HasNoStandIn bool
+
 	// MixedVersions says that the live candidates and draining members differ in [Member.Version].
 	MixedVersions bool
 
@@ -37,7 +40,6 @@ type Farm struct {
 	maxLongPolls int64     // how many lingering requests of a member count as long polls
 	Mix          StatusMix // of the median member
 	capacity     float64   // of the live candidates
-	doubted      []*Member // see Doubted
 	clients      clientCount
 	history      *farmHistory
 	live         *LiveSet // the members' Live values; may be nil
@@ -144,7 +146,7 @@ func (f *Farm) judgeMembers(alive []*Member, now time.Time) {
 		f.findBrokenMembers(alive, now)
 	}
 	f.assessPages(alive, now)
-	f.findDoubtedMembers(alive, now)
+	f.restartAbsences(alive, now)
 }
 
 // stableHash is 64-bit FNV-1a followed by Mix. It must be the same on all nodes and in all

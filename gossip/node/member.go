@@ -208,7 +208,7 @@ func (m *Member) Unfit() string {
 // one of these reasons.
 const (
 	ReasonDrained   = "drained by backhand deploy"   // it keeps its sticky sessions
-	ReasonWithdrawn = "withdrawn by backhand deploy" // it gets no requests
+	ReasonWithdrawn = "withdrawn by backhand deploy" // it gets no requests; also after a long drain
 	// ReasonDeployingPrefix precedes the reason of an origin that also fails its health check, while
 	// its node is up. It keeps the origin from being used as a last resort.
 	ReasonDeployingPrefix = "deploying: "
@@ -229,11 +229,13 @@ func (m *Member) IsDraining() bool {
 		(!m.Service.Ready && (why == ReasonDrained || why == ReasonWithdrawn || strings.HasPrefix(why, ReasonDeployingPrefix)))
 }
 
-// eligibleExceptDraining reports whether the member is draining but otherwise eligible.
+// eligibleExceptDraining reports whether the member is draining but otherwise eligible. An agent
+// that is shutting down counts as draining for its own clients, who would wait for it in vain.
 func (m *Member) eligibleExceptDraining() bool {
 	switch {
 	case m.Node != nil:
-		return (m.Node.State == Draining && m.Service.Ready) || (m.Node.State != Leaving && m.Service.isDrained())
+		isDraining := m.Node.State == Draining || (m.Self && m.Node.State == Leaving)
+		return (isDraining && m.Service.Ready) || (m.Node.State != Leaving && m.Service.isDrained())
 	case m.Physical != nil:
 		return m.Physical.Standing.Drain && m.Physical.Standing.eligibleExceptDraining()
 	}

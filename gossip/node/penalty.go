@@ -59,6 +59,7 @@ type farmHistory struct {
 	comparedAt  time.Time
 
 	sessionsSince atomic.Int64 // see Farm.NoteSession and Nanos
+	wasEmpty      bool         // see Farm.restartAbsences
 
 	roots [pageClasses]struct{ sum, count float64 } // of recent response times; see relativeTime
 }

@@ -13,6 +13,7 @@ import (
 // sessions leave a member only on stronger evidence than a demotion needs: it fails most pages,
 // another member serves pages meanwhile, and the session's own client has met a failure. The last
 // condition keeps one client with a broken account, or with bad intent, from moving the others.
+// Failures that a restart would explain count only once they have lasted as long as an absence may.
 
 const (
 	// A member is judged by its latest maxJudgedPages of the last pageMemory.
@@ -33,12 +34,17 @@ type PageResult struct {
 	Page   uint64 // equal for requests for the same page
 	Client netip.Addr
 	Failed bool // it got an error, or it hung
+	IsAway bool // it has failed as pages do while the application restarts
 }
 
 // RecordPage adds a result for [Member.LosesSession].
 func (l *Live) RecordPage(now time.Time, r PageResult) {
 	h := l.pageHistory()
 	h.own.add(now, r.Page, r.Failed)
+	if r.IsAway {
+		h.awaySince.CompareAndSwap(0, Nanos(now))
+		h.awayAt.Store(Nanos(now))
+	}
 	if !r.Failed && !h.hasFailed.Load() {
 		return
 	}
@@ -54,7 +60,7 @@ func (l *Live) RecordPage(now time.Time, r PageResult) {
 // LosesSession reports whether the client's sticky session should move to another member, because
 // m fails most pages while another serves them.
 func (m *Member) LosesSession(client netip.Addr) bool {
-	if !m.assessment.losesSessions {
+	if !m.assessment.losesSessions || !m.Live.pageHistory().own.get(0).failed { // it may just have recovered
 		return false
 	}
 	if m.ratings != nil && m.ratings[allPages].Failing { // it also fails clients without a session
@@ -71,7 +77,7 @@ func (f *Farm) findBrokenMembers(alive []*Member, now time.Time) {
 	}
 	for _, m := range f.Members {
 		h := m.Live.pages.Load()
-		if h == nil || !h.own.hasFailedSince(now.Add(-brokenPeriod)) {
+		if h == nil || h.mayBeRestarting(now) || !h.own.hasFailedSince(now.Add(-brokenPeriod), 2) {
 			continue
 		}
 		own := h.own.recent(now)
@@ -80,6 +86,16 @@ func (f *Farm) findBrokenMembers(alive []*Member, now time.Time) {
 			return other != m && failsMostPages(own, other.Live.pageHistory().recent(now))
 		})
 	}
+}
+
+// mayBeRestarting reports whether a restart explains the latest failures. Four successes in a row
+// end it, and so does a time without failures.
+func (h *pageHistory) mayBeRestarting(now time.Time) bool {
+	if !h.own.hasFailedSince(now.Add(-brokenPeriod), 4) {
+		h.awaySince.Store(0)
+	}
+	since, last := h.awaySince.Load(), h.awayAt.Load()
+	return since != 0 && last-since < int64(SessionWait) && isRecent(last, FromNanos(h.own.get(0).at))
 }
 
 // failsMostPages reports whether some run of a member's latest results shows that it is broken,
@@ -148,10 +164,11 @@ func (m *Member) logBeat(now time.Time) {
 
 // pageHistory holds a member's latest pages. Concurrent updates may be lost, which does no harm.
 type pageHistory struct {
-	own           pageLog
-	announced     pageLog            // one entry for each beat with responses
-	failedClients [256]atomic.Uint32 // the hashes of clients whose last page has failed
-	hasFailed     atomic.Bool        // failedClients has ever had one
+	own               pageLog
+	announced         pageLog            // one entry for each beat with responses
+	failedClients     [256]atomic.Uint32 // the hashes of clients whose last page has failed
+	hasFailed         atomic.Bool        // failedClients has ever had one
+	awaySince, awayAt atomic.Int64       // the first and the last result with IsAway; see mayBeRestarting
 }
 
 // pageHistory returns the member's history, which it allocates on first use.
@@ -226,8 +243,12 @@ func (l *pageLog) recent(now time.Time) (all []loggedPage) {
 	return all
 }
 
-// hasFailedSince reports whether one of the last two results is a failure after that time.
-func (l *pageLog) hasFailedSince(since time.Time) bool {
-	isFailure := func(r loggedPage) bool { return r.failed && r.at > Nanos(since) }
-	return isFailure(l.get(0)) || isFailure(l.get(1))
+// hasFailedSince reports whether one of the last n results is a failure after that time.
+func (l *pageLog) hasFailedSince(since time.Time, n uint32) bool {
+	for age := range n {
+		if r := l.get(age); r.failed && r.at > Nanos(since) {
+			return true
+		}
+	}
+	return false
 }

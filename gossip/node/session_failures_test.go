@@ -64,28 +64,34 @@ func TestSessionLeavesOnlyABrokenMember(t *testing.T) {
 	}
 }
 
-func TestSessionsStayWhileChecksFailInTurn(t *testing.T) {
-	failing := func(why string) Standing { return Standing{Down: true, CheckFailed: true, Why: why} }
+func TestSessionsWaitWhileMembersRecoverInTurn(t *testing.T) {
+	failing := Standing{Down: true, CheckFailed: true, Why: "GET /: 503"}
 	for _, tc := range []struct {
 		name          string
 		before, after [2]Standing
-		b             string // the pages of b
-		want          bool
+		waits         bool
 	}{
-		{"only a fails", [2]Standing{}, [2]Standing{failing("GET /: 500")}, "abc", false},
-		{"b fails pages", [2]Standing{}, [2]Standing{failing("GET /: 500")}, "aBC", true},
-		{"a enters maintenance first", [2]Standing{}, [2]Standing{failing("GET /: 503")}, "abc", true},
-		{"b recovers first", [2]Standing{failing("GET /: 503"), failing("GET /: 503")}, [2]Standing{failing("GET /: 503")}, "abc", true},
-		{"a is taken out on purpose", [2]Standing{}, [2]Standing{failing("GET /health: 503")}, "aBC", false},
+		{"a fails first", [2]Standing{}, [2]Standing{failing}, true},
+		{"only a keeps failing", [2]Standing{failing}, [2]Standing{failing}, false},
+		{"both keep failing", [2]Standing{failing, failing}, [2]Standing{failing, failing}, false},
+		{"b recovers first", [2]Standing{failing, failing}, [2]Standing{failing}, true},
 	} {
 		s := &stickyFarm{live: NewLiveSet(), now: start(), standing: tc.before}
-		s.play("abc", tc.b)
-		s.standing = tc.after
-		if got := len(s.snapshot().Doubted()) > 0; got != tc.want {
-			t.Errorf("%s: a keeps its sessions: %v, want %v", tc.name, got, tc.want)
+		waitsAfter := func(seconds int) bool {
+			for range seconds {
+				s.now = s.now.Add(time.Second)
+				s.snapshot()
+			}
+			f := s.snapshot()
+			return f.WaitFor(f.Members[0], s.now) > 0
 		}
-		if f := s.play("abcabcabcabc", "ABCABCABCABC"); len(f.Doubted()) > 0 {
-			t.Errorf("%s: a still keeps its sessions after 12 s", tc.name)
+		waitsAfter(60)
+		s.standing = tc.after
+		if got := waitsAfter(14); got != tc.waits {
+			t.Errorf("%s: the sessions of a wait: %v, want %v", tc.name, got, tc.waits)
+		}
+		if waitsAfter(3) {
+			t.Errorf("%s: they still wait after 17 s", tc.name)
 		}
 	}
 }

@@ -13,6 +13,24 @@ func MakePrivate(res *h1.Response) {
 	restrictCaching(res, "private", "public", "s-maxage")
 }
 
+// IsPublic reports whether Cache-Control invites shared caches to store a response.
+func IsPublic(res *h1.Response) (isPublic bool) {
+	for _, f := range res.Fields {
+		if f.Named || !EqualFold(f.Name, "Cache-Control") {
+			continue
+		}
+		for d := range directives(UnsafeString(f.Value)) {
+			switch name, value, _ := strings.Cut(strings.ToLower(d), "="); name {
+			case "private", "no-store":
+				return false
+			case "public", "max-age", "s-maxage":
+				isPublic = isPublic || value != "0"
+			}
+		}
+	}
+	return isPublic
+}
+
 // RequireRevalidation makes all caches ask again before they reuse a response.
 func RequireRevalidation(res *h1.Response) {
 	restrictCaching(res, "no-cache", "max-age", "s-maxage", "immutable", "stale-while-revalidate")

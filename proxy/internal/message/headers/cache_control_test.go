@@ -37,6 +37,19 @@ func TestMakePrivate(t *testing.T) {
 	}
 }
 
+func TestIsPublic(t *testing.T) {
+	for value, want := range map[string]bool{
+		"": false, "no-cache": false, "max-age=0": false, "max-age=60, Private": false, "public, no-store": false,
+		"PUBLIC": true, "max-age=60": true, "max-age=0, s-maxage=60": true,
+	} {
+		var res h1.Response
+		Add(&res, "Cache-Control", value)
+		if got := IsPublic(&res); got != want {
+			t.Errorf("%q: got %v", value, got)
+		}
+	}
+}
+
 func FuzzRestrictCaching(f *testing.F) {
 	for _, seed := range []string{"", "public, max-age=1", `a="x\", public", private=b`, `"`, `a="\`} {
 		f.Add(seed)

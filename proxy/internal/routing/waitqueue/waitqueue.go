@@ -2,12 +2,14 @@
 //
 // A queue releases its oldest request after a pause. If that request comes back, the farm is still
 // unavailable and the pause starts over. Otherwise the others follow at a rising rate, so that a
-// server that has just started does not receive them all at once.
+// server that has just started does not receive them all at once. The requests that wait for one
+// member also leave no faster than they are answered.
 package waitqueue
 
 import (
 	"container/list"
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -25,6 +27,12 @@ const (
 	rampTime  = 200 * time.Millisecond
 	rampStart = 9
 	minPause  = 500 * time.Microsecond
+
+	// Of the requests that have waited for one member, maxUnanswered may be without a response. That
+	// keeps three fronts within a listen queue of 100. One that takes longer than answerTime no longer
+	// counts, because it may be a long poll.
+	maxUnanswered = 32
+	answerTime    = time.Second
 )
 
 // Key identifies a queue.
@@ -50,6 +58,7 @@ type queue struct {
 	waiting  list.List // of *Ticket, in order of arrival
 	tickets  int       // including those that are released
 	releases int       // since a request last came back
+	sent     []*Ticket // released; see maxUnanswered
 	since    time.Time
 	served   time.Time   // see RecordServed
 	timer    *time.Timer // runs releaseOldest while a request is waiting
@@ -102,6 +111,7 @@ type Ticket struct {
 	backoff   Backoff
 	size      int64
 	hasWaited bool
+	sentAt    time.Time // of its release; zero once it has come back or left
 	released  chan struct{}
 }
 
@@ -130,6 +140,7 @@ func (t *Ticket) Leave() {
 	s.share.Release(t.size)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	t.sentAt = time.Time{}
 	s.tickets--
 	q.tickets--
 	if q.tickets == 0 {
@@ -165,7 +176,7 @@ func (t *Ticket) enqueue(backoff Backoff) *list.Element {
 	defer t.set.mu.Unlock()
 	q, cameBack := t.queue, t.hasWaited
 	t.hasWaited, t.released = true, make(chan struct{})
-	t.backoff = backoff
+	t.backoff, t.sentAt = backoff, time.Time{}
 	if !backoff.Until.IsZero() {
 		t.arrival = backoff.Until
 	}
@@ -197,7 +208,16 @@ func (s *Set) releaseOldest(q *queue) {
 			q.timer.Reset(probeInterval)
 			return
 		}
-		close(q.waiting.Remove(oldest).(*Ticket).released)
+		q.sent = slices.DeleteFunc(q.sent, func(t *Ticket) bool { return time.Since(t.sentAt) >= answerTime })
+		if len(q.sent) >= maxUnanswered {
+			q.timer.Reset(4 * minPause)
+			return
+		}
+		t := q.waiting.Remove(oldest).(*Ticket)
+		if t.key.Member != "" {
+			t.sentAt, q.sent = time.Now(), append(q.sent, t)
+		}
+		close(t.released)
 		q.releases++
 		q.timer.Reset(max(rampTime/time.Duration(rampStart+q.releases), minPause))
 	}
