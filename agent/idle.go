@@ -34,16 +34,6 @@ func (a *Agent) measureWork(n *node.Node, s *control.NodeStatus) {
 	}
 }
 
-// countIdleEventStreams returns how many requests of this process are idle event streams.
-func (a *Agent) countIdleEventStreams() (total int) {
-	for _, f := range a.snapshot.Load().Farms {
-		for _, m := range f.Members {
-			total += int(m.Live.IdleEventStreams())
-		}
-	}
-	return total
-}
-
 // drainWait remembers the polls of drain --wait, in order to report a long wait as a finding.
 type drainWait struct {
 	mu              sync.Mutex
@@ -68,7 +58,7 @@ func (a *Agent) recordDrainPoll(s *control.NodeStatus, now time.Time) {
 	if now.Sub(w.since) > deploy.TurnStallTime {
 		a.problems.ReportUntil(now.Add(drainPollTTL), finding.Deployment,
 			fmt.Sprintf("backhand drain is waiting, because %s still has requests", s.Name),
-			"end its downloads, event streams and sticky sessions, and move clients that connect directly",
+			"end the requests that 'backhand top --now' lists, and move clients that connect directly",
 			w.since)
 	}
 }

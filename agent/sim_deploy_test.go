@@ -99,7 +99,8 @@ func TestDrainingHostReturnsIfTheOtherFails(t *testing.T) {
 				time.Sleep(time.Second)
 			}
 			d := s.deploy(s.members[0], goodRelease, control.Deployment{})
-			d.host.waitForStep(rollout.Finishing)
+			d.host.waitForStep(rollout.Draining)
+			time.Sleep(10 * time.Second) // it now waits for the download
 			inject(s)
 			s.waitFor(20*time.Second, "the return", func() bool { return d.host.agent.State() == node.Up })
 			s.wantServedBy(s.fronts[0], d.host)

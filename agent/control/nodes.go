@@ -15,6 +15,8 @@ type Command struct {
 
 	// ForReboot makes a drain of the local node wait for its turn, and end after the next boot.
 	ForReboot bool `json:"for_reboot,omitempty"`
+	// Withdraw, with the command drain, makes a drained node refuse its sticky sessions too.
+	Withdraw bool `json:"withdraw,omitempty"`
 	// OnlyIfSole restricts Force to farms that have no other member.
 	OnlyIfSole bool `json:"only_if_sole,omitempty"`
 	// DNS asks for [NodeStatus.DNSWait] instead of the requests.

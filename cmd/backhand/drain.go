@@ -131,7 +131,7 @@ func runDrainOrUndrain(c *cli.Context, successFormat string) error {
 	if err != nil {
 		return err
 	}
-	return waitUntilIdle(c, a, s, began, hasLeftDNS)
+	return waitUntilIdle(c, a, s, began, began, hasLeftDNS)
 }
 
 // isLocalNode reports whether a NODE argument means this host.
@@ -205,16 +205,30 @@ func waitForDNS(c *cli.Context, a *control.Client, id string, want node.State, b
 // shared addresses have moved, until clientWatchBeats.
 const addressMoveBeats, clientWatchBeats = 5, 8
 
+// maxSessionWait is how long sticky sessions may delay a drain. It leaves time within the default
+// timeout for their last requests. A test shortens it.
+var maxSessionWait = 5 * time.Minute
+
+// withdrawSessions makes a drained node refuse its sticky sessions.
+func withdrawSessions(c *cli.Context, a *control.Client, s control.NodeStatus) error {
+	fmt.Fprintf(c.App.ErrWriter, "waiting: %s has served its sticky sessions for %s, and now refuses them\n",
+		s.Name, human.FormatDuration(maxSessionWait))
+	_, err := a.Command(c.Context, control.Command{
+		Node: s.ID, Do: "drain", Withdraw: true, Force: true, Reason: c.String("reason"), User: currentUserName(),
+	})
+	return err
+}
+
 // waitUntilIdle polls until the node has no requests. It ignores the first beat, which covers a
-// period in which some fronts may not have known about the drain.
-func waitUntilIdle(c *cli.Context, a *control.Client, s control.NodeStatus, began time.Time, hasLeftDNS bool) error {
+// period in which some fronts may not have known about the drain. --timeout counts from began.
+func waitUntilIdle(c *cli.Context, a *control.Client, s control.NodeStatus, drainedAt, began time.Time, hasLeftDNS bool) error {
 	beats, limit := 0, c.Duration("timeout")
 	advice := "before you stop the host, remove it from DNS or from the load balancer in front of it"
 	if hasLeftDNS {
 		advice = "they use open connections, which a shutdown closes, or a name outside dns_failover.names"
 	}
 	var lastReport time.Time
-	hasClients := false
+	hasClients, isWithdrawn := false, false
 	for {
 		time.Sleep(100 * time.Millisecond)
 		before := s.Beat
@@ -262,9 +276,14 @@ func waitUntilIdle(c *cli.Context, a *control.Client, s control.NodeStatus, bega
 		case expired && s.Rebooting:
 			return fmt.Errorf("timed out after %s: %s", human.FormatDuration(limit), busy)
 		case expired:
-			return fmt.Errorf("timed out after %s: %s; it is still draining. New requests come "+
-				"from sticky sessions or from clients that connect directly, and a download or "+
-				"event stream counts until it ends", human.FormatDuration(limit), busy)
+			return fmt.Errorf("timed out after %s: %s; it is still draining. Sticky sessions arrive for "+
+				"up to %s, and 'backhand top --now' lists the open requests",
+				human.FormatDuration(limit), busy, human.FormatDuration(maxSessionWait))
+		case s.Serves && !isWithdrawn && time.Since(drainedAt) > maxSessionWait:
+			isWithdrawn = true
+			if err := withdrawSessions(c, a, s); err != nil {
+				return err
+			}
 		case settled && time.Since(lastReport) > 10*time.Second:
 			fmt.Fprintln(c.App.ErrWriter, "waiting:", busy)
 			lastReport = time.Now()

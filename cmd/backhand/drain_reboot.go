@@ -17,8 +17,8 @@ import (
 )
 
 // A drained host gets only the requests of its sticky sessions. Their users count as gone after
-// sessionQuietTime without one. A forgotten tab must not prevent the reboot, hence maxSessionWait.
-const sessionQuietTime, maxSessionWait = time.Minute, 10 * time.Minute
+// sessionQuietTime without one.
+const sessionQuietTime = time.Minute
 
 // drainForReboot returns nil once this host may reboot. Otherwise it leaves the host as it was.
 func drainForReboot(c *cli.Context) error {
@@ -102,5 +102,5 @@ func awaitClientsBeforeReboot(c *cli.Context, a *control.Client, s control.NodeS
 			usedAt = time.Now()
 		}
 	}
-	return waitUntilIdle(c, a, s, time.Now(), hasLeftDNS)
+	return waitUntilIdle(c, a, s, began, time.Now(), hasLeftDNS)
 }

@@ -58,6 +58,9 @@ func (d *Deployer) newAnnouncement(replies []rollout.Reply) *Announcement {
 	m, now := &Announcement{replies: replies, outOfService: map[string]string{}}, time.Now()
 	var all []rollout.Deployment
 	var stall rollout.Delay
+	if d.isWithdrawn && d.nodeState() == node.Draining {
+		m.outOfService[""] = node.ReasonWithdrawn
+	}
 	for _, h := range d.deployments {
 		all = append(all, h.Announce())
 		if h.Version != "" {

@@ -122,6 +122,7 @@ type Deployer struct {
 	asksAll     bool                                 // it waits for all nodes
 	inquiry     rollout.Inquiry
 	reboot      reboot
+	isWithdrawn bool // see Withdraw
 
 	homePages     rollout.HomePages
 	stopHomePages context.CancelFunc // nil unless they are being watched
@@ -142,6 +143,7 @@ type deployment struct {
 	pagesFailSince time.Time // see tryPages
 
 	finishingSince time.Time // zero in other steps
+	markedFor      time.Time // the SettlingSince for which the meters are marked
 	measuredAt     time.Time // of the beat to which work belongs
 	work           Work
 	isChecking     bool            // checkOrigins is running
@@ -242,10 +244,29 @@ func (d *Deployer) RequestUpdate() {
 // this agent's reply.
 func (d *Deployer) Observe(s *node.Snapshot, now time.Time) {
 	d.opt.SetRestarting(listRestartingFarms(s, now))
+	notePlannedAbsences(s, now)
 	d.observeReleases(s, now)
 	d.trackMixedReleases(s, now)
 	if slices.ContainsFunc(s.Nodes, func(n *node.Node) bool { return rollout.ParseBeat(n.Deployment).WantsDrain }) {
 		d.RequestUpdate()
+	}
+}
+
+// notePlannedAbsences lets the sessions of the members that deploy or reboot wait longer for them.
+func notePlannedAbsences(s *node.Snapshot, now time.Time) {
+	for _, n := range s.Nodes {
+		if len(n.Deployment) == 0 {
+			continue
+		}
+		beat := rollout.ParseBeat(n.Deployment)
+		for _, service := range n.Services {
+			if !beat.Rebooting && !beat.For(service.Farm).Step.HasTurn() {
+				continue
+			}
+			if m := farmguard.FindMember(s.Farm(service.Farm), n.ID); m != nil {
+				m.Live.NotePlannedAbsence(now)
+			}
+		}
 	}
 }
 
@@ -349,7 +370,7 @@ func (d *Deployer) advance(h *deployment, v *rollout.View, judge judgeFunc) {
 		d.inquiry = h.ReadInquiry(v, d.asksAll)
 		d.inquiry.HasRivals = d.inquiry.HasRivals || hadRivals
 	}
-	if h.Delay.Remedy == "" {
+	if h.Delay.Remedy == "" && !h.HasWithdrawn() {
 		h.progressAt = v.Now
 	}
 }
@@ -419,6 +440,19 @@ func (d *Deployer) SetDrained(s node.State, by, reason string) error {
 	return d.setDrained(s, by, reason, reboot{})
 }
 
+// Withdraw makes a drained node refuse its sticky sessions too, until its next drain, undrain or
+// start.
+func (d *Deployer) Withdraw() error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if err := d.checkWritable(); err != nil {
+		return err
+	}
+	d.isWithdrawn = d.nodeState() == node.Draining
+	d.commitStep()
+	return nil
+}
+
 // setDrained implements SetDrained, and replaces the state of a reboot. d.mu must be held.
 func (d *Deployer) setDrained(s node.State, by, reason string, r reboot) error {
 	if err := d.checkWritable(); err != nil {
@@ -432,6 +466,7 @@ func (d *Deployer) setDrained(s node.State, by, reason string, r reboot) error {
 	for _, h := range d.deployments {
 		h.SetDrained(s == node.Draining, time.Now())
 	}
+	d.isWithdrawn = false
 	err := d.opt.SetState(s, by, reason)
 	d.setReboot(r)
 	d.commitStep()

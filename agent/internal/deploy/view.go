@@ -97,12 +97,31 @@ func (d *Deployer) narrowView(v rollout.View, h *deployment, s *node.Snapshot) *
 		p.HasRelease = hasRelease[p.ID]
 		v.Peers[i] = p.For(v.Farms)
 	}
+	if !h.SettlingSince().IsZero() {
+		v.Older = d.countOlderRequests(h, s)
+	}
 	if self := d.opt.Self(); h.Step == rollout.Finishing && self != nil {
 		d.measureIdleness(h, *self, s, &v)
 	} else {
 		h.finishingSince = time.Time{}
 	}
 	return &v
+}
+
+// countOlderRequests returns the value for View.Older.
+func (d *Deployer) countOlderRequests(h *deployment, s *node.Snapshot) (older int) {
+	for _, o := range d.opt.Origins.List() {
+		f := s.Farm(o.Config.Farm)
+		if !h.covers(o.Config.Farm) || f == nil || f.Self == nil {
+			continue
+		}
+		if !h.markedFor.Equal(h.SettlingSince()) {
+			o.Meter.Mark()
+		}
+		older += max(o.Meter.Marked()-int(f.Self.Live.IdleEventStreams()), 0)
+	}
+	h.markedFor = h.SettlingSince()
+	return older
 }
 
 // measureIdleness sets v.IdleAt and v.Connections from this host's last beat. Requests that keep

@@ -3,7 +3,6 @@ package rollout
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 )
@@ -107,6 +106,8 @@ type View struct {
 	IdleAt time.Time
 	// Connections counts the clients of an announcing host's web server, including WebSockets.
 	Connections int
+	// Older counts the requests that were in flight at [Host.SettlingSince], and still are.
+	Older int
 }
 
 // Host is the local host's state in the deployments of one farm, or of all farms. It is not safe
@@ -149,6 +150,7 @@ type Host struct {
 
 	oldVersion string // View.Version before the program
 	trialState
+	drainState
 }
 
 // NewHost returns the state of the node with the given ID, continuing from a saved record.
@@ -213,6 +215,10 @@ func (h *Host) enter(s Step, now time.Time) {
 	}
 	if s != Waiting && !s.HasTurn() {
 		h.Ticket = 0
+	}
+	h.settlingSince = time.Time{}
+	if s < Draining || s > Finishing {
+		h.drainState = drainState{}
 	}
 	if s != Returning {
 		h.Retreat = ""
@@ -426,74 +432,6 @@ func (h *Host) Advance(v *View) {
 		h.advanceFailure(v)
 		h.advanceTrial(v)
 	}
-}
-
-// maxRetreats ends a deployment whose drain itself makes the other members fail.
-const maxRetreats = 5
-
-func (h *Host) advanceDrain(v *View) {
-	h.Delay = h.describeMissingAcks(v)
-	if !h.Delay.IsSet() && h.ackedAt.IsZero() {
-		h.ackedAt = v.Now
-	}
-	if reason := h.findRetreat(v); reason.IsSet() && !h.isOut() {
-		h.enter(Returning, v.Now)
-		h.Retreat = reason.Cause
-		h.retreats++
-		if h.retreats == maxRetreats {
-			h.Abort(joinReasons(
-				fmt.Sprintf("this host has returned to service %d times, last because %s", maxRetreats, reason),
-				"if the other members fail only from overload, deploy at a quieter time or raise serve.check_timeout",
-			), v.Now)
-		}
-		return
-	}
-	// A missing acknowledgment may hide a contradiction, but it is the rule while requests finish.
-	h.sawFarmDown = h.sawFarmDown || (h.isFarmDown(v) && (!h.Delay.IsSet() || v.Now.Sub(h.since) > v.Silence/2))
-	switch {
-	case h.Step == Finishing && h.sawFarmDown && v.Hung: // its requests will never finish
-		h.Delay = Delay{}
-	case h.Step == Finishing && (h.Delay.IsSet() || !h.isIdle(v)):
-		h.Delay = cmp.Or(h.describeSilentPeers(v), Delay{
-			"requests are still in flight",
-			"wait for downloads and busy streams to end, or deploy with --cut-requests",
-		})
-	case h.Step == Stopped:
-		h.Delay = cmp.Or(h.Delay, h.findBindingObjection(v, Undecided))
-	}
-	limit := h.Request.DrainTimeout
-	expired := limit > 0 && v.Now.Sub(h.since) > limit
-	switch waits := h.Delay.IsSet(); {
-	case h.Step == Stopped: // until Start
-	case !waits && h.Step == Draining && v.Now.Sub(h.ackedAt) < h.Request.Grace:
-	case !waits && h.Step == Draining && h.findPendingVerdict(v).IsSet(): // before its sessions lose it
-		h.Delay = h.findPendingVerdict(v)
-	case !waits, expired && h.Step == Finishing && h.Request.CutRequests:
-		h.enter(h.Step+1, v.Now)
-	case expired:
-		h.Abort(fmt.Sprintf("not drained after %v: %s", limit, h.Delay), v.Now)
-	}
-}
-
-// findRetreat returns why a draining host must return to service, if it must.
-func (h *Host) findRetreat(v *View) Delay {
-	// A live peer that does not acknowledge no longer receives this host's beats. Only the
-	// acknowledgment of Finishing has a reason to take long.
-	var deaf Delay
-	if h.Step != Finishing && v.Now.Sub(h.since) > 2*v.Silence {
-		deaf = h.describeMissingAcks(v)
-	}
-	return cmp.Or(h.describeSilentPeers(v), deaf, h.describeLastMember(v),
-		h.findBindingObjection(v, BadRelease, LastMember, SoleMember))
-}
-
-// isIdle reports whether the host has had no requests since all fronts stopped using it.
-func (h *Host) isIdle(v *View) bool {
-	tunnels := 0
-	for _, r := range h.currentReports(v) {
-		tunnels += int(r.Tunnels)
-	}
-	return v.IdleAt.After(h.ackedAt) && v.Connections <= tunnels
 }
 
 func (h *Host) advanceReturn(v *View) {
