@@ -86,6 +86,8 @@ type Route struct {
 	Requests  uint64   // total since the agent started
 	Empty     uint64   // requests for which the chain selected no member
 	Split     *Split   // nil if the route has one farm; otherwise Farm has the largest share
+
+	SessionCookies []string // see candidacy.Chain.SessionCookies
 }
 
 // Listener holds the statistics of a listening socket. Counters are totals since it was opened.

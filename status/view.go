@@ -101,9 +101,11 @@ type RouteView struct {
 	Rate   float64 `json:"requests_per_second"`
 	Errors float64 `json:"errors_per_second,omitempty"`
 	Pinned float64 `json:"pinned,omitempty"` // the share that a session sent to its member
-	Left   []int   `json:"left,omitempty"`   // mean candidates after each step of Chain
-	To     []Share `json:"to,omitempty"`     // members with the most requests
-	MoreTo int     `json:"to_omitted,omitempty"`
+	// SessionCookies are the cookies of the application that have lately pinned a client.
+	SessionCookies []string `json:"session_cookies,omitempty"`
+	Left           []int    `json:"left,omitempty"` // mean candidates after each step of Chain
+	To             []Share  `json:"to,omitempty"`   // members with the most requests
+	MoreTo         int      `json:"to_omitted,omitempty"`
 }
 
 // MaxRows limits the rows of a View, so that browsers can display it. This node, physicals, members
@@ -178,7 +180,7 @@ func newBeats(b Beats) Beats {
 func newRouteView(r Route, f *node.Farm, now time.Time) RouteView {
 	rv := RouteView{
 		Name: human.Printable(r.Name), Farm: human.Printable(r.Farm), Chain: sanitizeAll(r.Chain), WhenEmpty: human.Printable(r.WhenEmpty),
-		Requests: r.Requests, Empty: r.Empty, Split: r.Split, AutoAt: r.AutoAt,
+		Requests: r.Requests, Empty: r.Empty, Split: r.Split, AutoAt: r.AutoAt, SessionCookies: r.SessionCookies,
 	}
 	if f == nil {
 		return rv // no known members

@@ -6,6 +6,7 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
+	"net/http/cookiejar"
 	"net/http/httptest"
 	"os"
 	"regexp"
@@ -19,6 +20,7 @@ import (
 	"backhand/candidacy"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
+	"backhand/gossip/pace"
 )
 
 const remoteDrainConfig = `cluster = "%[1]s"
@@ -38,11 +40,12 @@ origin = "%[7]s"
 [[listen]]
 address = "%[3]s"
 clients = true
-`
+%[8]s`
 
 // remoteDrainCluster is a set of agents on loopback that serve one farm.
 type remoteDrainCluster struct {
 	t                           *testing.T
+	routes                      string
 	dir, cluster, group, origin string
 }
 
@@ -54,7 +57,7 @@ func (s *remoteDrainCluster) start(i int, obey string) (a *agent.Agent, address 
 			s.t.Fatal(err)
 		}
 	}
-	must(os.WriteFile(file, fmt.Appendf(nil, remoteDrainConfig, s.cluster, i, address, s.dir, obey, s.group, s.origin), 0o600))
+	must(os.WriteFile(file, fmt.Appendf(nil, remoteDrainConfig, s.cluster, i, address, s.dir, obey, s.group, s.origin, s.routes), 0o600))
 	cfg, err := config.Load(file, candidacy.Builtin(), config.ForRun())
 	must(err)
 	log, err := os.Create(file + ".log")
@@ -166,4 +169,52 @@ func TestNodesAreDrainedFromAnyHost(t *testing.T) {
 	s.waitForStates(two, "draining "+by, "draining "+by+" disk", "up "+by)
 	s.wantCommand(3, "drain", `1 .*last available member of web: .*--force`)
 	s.wantCommand(3, "drain --force", `0 .*warning: no member of farm web`)
+}
+
+func TestSessionsAndPingsDoNotKeepADrainFromEnding(t *testing.T) {
+	lab.Long(t)
+	defer func(wait time.Duration) { maxSessionWait = wait }(maxSessionWait)
+	maxSessionWait = 3 * time.Second
+	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Set-Cookie", "PHPSESSID=1")
+		for r.URL.Path == "/events" && pace.Sleep(r.Context(), time.Second) {
+			w.Header().Set("Content-Type", "text/event-stream")
+			fmt.Fprint(w, ": ping\n\n")
+			_ = http.NewResponseController(w).Flush()
+		}
+	}))
+	t.Cleanup(origin.Close)
+	s := &remoteDrainCluster{t: t, dir: t.TempDir(), cluster: node.NewID().Short(), group: freePort(t), origin: origin.URL}
+	if run(t.Context(), []string{"backhand", "keygen", s.dir + "/keys"}, io.Discard, io.Discard) != 0 {
+		t.Fatal("keygen failed")
+	}
+	s.routes = "[[route]]\npath = '/'\nfarm = 'web'\n[[route]]\npath = '/login'\nchain = ['byAge', 'byHostname www2']\n"
+	one, front, _ := s.start(1, `[]`)
+	two, _, _ := s.start(2, `["drain"]`)
+	s.waitForStates(one, "up", "up")
+	s.waitForStates(two, "up", "up")
+	jar, _ := cookiejar.New(nil)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	get := func(path string) {
+		req, _ := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+front+path, nil)
+		if res, err := (&http.Client{Jar: jar}).Do(req); err == nil {
+			_, _ = io.Copy(io.Discard, res.Body)
+			res.Body.Close()
+		}
+	}
+	lab.Eventually(t, time.Minute, func() error {
+		get("/login")
+		get("/")
+		return s.checkCommand(1, "status", "0 .*Cookies that pin clients: PHPSESSID in farm web")
+	})
+	var clients sync.WaitGroup
+	defer clients.Wait()
+	defer cancel()
+	clients.Go(func() { get("/events") })
+	clients.Go(func() {
+		for pace.Sleep(ctx, 20*time.Millisecond) {
+			get("/")
+		}
+	})
+	s.wantCommand(1, "drain www2 --wait --timeout 1m", `0 .*www2 has served its sticky sessions for 3s.*drained: www2 has no requests`)
 }

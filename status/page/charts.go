@@ -68,8 +68,11 @@ func chainFunnel(r status.RouteView, expandsAuto bool) []funnelStage {
 		return max(min(left, 1), int(8*math.Sqrt(float64(left)/float64(max(r.Members, left, 1)))))
 	}
 	out := []funnelStage{{Step: "candidates", Remaining: fmt.Sprintf("%d of %d", r.Candidates, r.Members), Width: width(r.Candidates)}}
-	if r.Pinned > 0 {
-		out = append(out, funnelStage{Step: "session", Remaining: "decides " + status.FormatPercent(r.Pinned), Width: width(r.Candidates)})
+	if cookies := strings.Join(r.SessionCookies, ", "); r.Pinned > 0 || cookies != "" {
+		out = append(out, funnelStage{
+			Step: "session", Arguments: tabular.Truncate(cookies, maxStepArguments), Text: strings.TrimSpace("session " + cookies),
+			Remaining: "decides " + status.FormatPercent(r.Pinned), Width: width(r.Candidates),
+		})
 	}
 	for i := 0; i < len(r.Chain); i++ {
 		name, arguments, _ := strings.Cut(r.Chain[i], " ")

@@ -92,7 +92,23 @@ func WriteTable(v status.View, w io.Writer, width int) error {
 	default:
 		writeClusterSummary(&v, b, width)
 	}
+	writeSessions(&v, b, width)
 	return b.Flush()
+}
+
+// writeSessions names the cookies that pin clients, if there are any.
+func writeSessions(v *status.View, b *bufio.Writer, width int) {
+	var cookies []string
+	for _, r := range v.Routes {
+		for _, name := range r.SessionCookies {
+			cookies = append(cookies, name+" in farm "+r.Farm)
+		}
+	}
+	if len(cookies) > 0 {
+		slices.Sort(cookies)
+		fmt.Fprintln(b)
+		writeLine(b, width, "Cookies that pin clients: %s.", human.List(slices.Compact(cookies), 6))
+	}
 }
 
 func writeLine(b *bufio.Writer, width int, format string, args ...any) {
