@@ -11,7 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"backhand/agent/control"
 	"backhand/gossip/gossiptest/lab"
+	"backhand/gossip/node"
 )
 
 // sessionUser is a visitor with a sticky session.
@@ -97,6 +99,88 @@ func TestRandomSessionFaults(t *testing.T) {
 				c.errorf("user %d has moved to %s", i, u.owner)
 			}
 			u.mu.Unlock()
+		}
+	})
+}
+
+// pinTo returns a visitor with a sticky session on h.
+func (s *simSite) pinTo(h *simHost) *simClient {
+	v := s.newVisitor(99)
+	v.Timeout = 10 * time.Minute
+	s.waitFor(time.Minute, "a session on "+h.name, func() bool {
+		v.Jar, _ = cookiejar.New(nil)
+		_, member := v.get(s.fronts[0], "/")
+		return member == h.name
+	})
+	return v
+}
+
+//ci:slow
+func TestDeploymentServesSessionsBesideLongRequests(t *testing.T) {
+	for _, tc := range []struct {
+		name      string
+		isLate    bool // the report is newer than the requests for which the host waits first
+		length    time.Duration
+		isEndless bool          // a new one starts every ten seconds
+		maxWait   time.Duration // of a page
+		maxTime   time.Duration // until the command
+	}{
+		{"an older report", false, 4 * time.Minute, false, 15 * time.Second, 250 * time.Second},
+		{"a report at the last moment", true, 4 * time.Minute, false, 15 * time.Second, 280 * time.Second},
+		{"reports without end", false, 30 * time.Second, true, node.PlannedWait, 3 * time.Minute},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			simulateSite(t, siteLayout{fronts: 1, members: 2, check: true, chain: stickyChain}, func(s *simSite) {
+				h, front := s.members[0], s.fronts[0]
+				for _, h := range s.agents() {
+					h.reload(h.settings + "[proxy]\nresponse_head = '10m'\n")
+				}
+				v := s.pinTo(h)
+				visit := func(wait time.Duration) {
+					began := time.Now()
+					status, member := v.get(front, "/?wait="+wait.String())
+					if took := time.Since(began); s.ctx.Err() == nil && (status != http.StatusOK || member != h.name || took > wait+tc.maxWait) {
+						s.errorf("a request of %v gets %d from %s after %v", wait, status, member, took)
+					}
+				}
+				report := func() { s.tasks.Go(func() { visit(tc.length) }) }
+				s.repeat(time.Second, func() { visit(0) })
+				if tc.isEndless {
+					s.repeat(10*time.Second, report)
+				} else if tc.isLate {
+					s.tasks.Go(func() { visit(20 * time.Second) })
+					time.AfterFunc(15*time.Second, report)
+				} else {
+					report()
+				}
+				d := s.deploy(h, goodRelease, control.Deployment{VerdictTimeout: 5 * time.Second})
+				s.waitFor(tc.maxTime, "the command", d.ran.Load)
+				s.must(s.wait(d))
+			})
+		})
+	}
+}
+
+// The host waits for requests in two steps, and cuts them after one timeout.
+func TestDeploymentCutsRequestsAfterItsTimeout(t *testing.T) {
+	simulateSite(t, siteLayout{fronts: 1, members: 2, chain: stickyChain}, func(s *simSite) {
+		v := s.pinTo(s.members[0])
+		s.tasks.Go(func() { v.get(s.fronts[0], "/?wait=64s") })
+		d := s.deploy(s.members[0], goodRelease, control.Deployment{DrainTimeout: 30 * time.Second, CutRequests: true})
+		s.waitFor(55*time.Second, "the command", d.ran.Load)
+		s.must(s.wait(d))
+	})
+}
+
+// On identical hosts, a page may reach its session's host while that agent shuts down.
+func TestAgentServesItsOwnSessionsUntilItHasStopped(t *testing.T) {
+	simulateSite(t, siteLayout{members: 2, identical: true, chain: stickyChain}, func(s *simSite) {
+		h := s.members[0]
+		v := s.pinTo(h)
+		h.stopAgent()
+		time.Sleep(500 * time.Millisecond)
+		if status, member := v.get(h, "/"); status != http.StatusOK || member != h.name {
+			s.errorf("the page gets %d from %s", status, member)
 		}
 	})
 }

@@ -68,7 +68,8 @@ type simApp struct {
 
 	// rule returns the status for a request, dropConnection, or 0 to let the release decide.
 	rule         atomic.Pointer[func(*http.Request) int]
-	checkedPages atomic.Int64 // the agent's requests, apart from /health
+	handler      atomic.Pointer[http.HandlerFunc] // if set, it replaces all else
+	checkedPages atomic.Int64                     // the agent's requests, apart from /health
 
 	mu        sync.Mutex
 	release   release
@@ -135,6 +136,10 @@ func (a *simApp) set(r release) {
 const dropConnection = -1
 
 func (a *simApp) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if handler := a.handler.Load(); handler != nil {
+		(*handler)(w, r)
+		return
+	}
 	if r.UserAgent() == "backhand-check" && r.URL.Path != "/health" {
 		a.checkedPages.Add(1)
 	}
