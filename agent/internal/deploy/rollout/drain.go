@@ -71,6 +71,7 @@ func (h *Host) advanceDrain(v *View) {
 	if h.HasWithdrawn() {
 		grace = finishTime
 	}
+	patience := min(sessionPatience, cmp.Or(limit/10, sessionPatience)) // a short timeout leaves no room
 	isBusy := h.Delay == requestsInFlight && (h.Step == Draining || age > finishTime)
 	expired := limit > 0 && age > limit
 	isOverdue := limit > 0 && isBusy && v.Now.Sub(cmp.Or(h.waitsSince, h.since)) > limit // in all steps
@@ -90,7 +91,7 @@ func (h *Host) advanceDrain(v *View) {
 		h.enter(h.Step+1, v.Now)
 	case expired:
 		h.Abort(fmt.Sprintf("not drained after %v: %s", limit, h.Delay), v.Now)
-	case isBusy && !isOverdue && h.Step == Finishing && hasSessions && v.Now.Sub(h.withdrewAt) < sessionPatience:
+	case isBusy && !isOverdue && h.Step == Finishing && hasSessions && v.Now.Sub(h.withdrewAt) < patience:
 		h.enter(Draining, v.Now)
 	}
 }
