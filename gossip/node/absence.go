@@ -70,6 +70,8 @@ func (f *Farm) WaitFor(m *Member, now time.Time) time.Duration {
 		return 0
 	} else if m == nil {
 		return SessionWait - now.Sub(f.NoteSession(now))
+	} else if m.Service != nil && m.Service.Why == ReasonFailedDeployment { // it needs an operator
+		return 0
 	}
 	wait := SessionWait
 	if isRecent(m.Live.plannedAt.Load(), now) {
