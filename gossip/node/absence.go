@@ -43,8 +43,8 @@ func (l *Live) updateAbsence(isAway bool, now time.Time) {
 	l.wasAway = isAway
 }
 
-// restartAbsences begins all absences anew when a farm works again. Members recover from a shared
-// fault in turn, and the first must not take the sessions of the others.
+// restartAbsences resets the start of each absence when a farm works again. Members recover from a
+// shared fault in turn, and the first must not take the sessions of the others.
 func (f *Farm) restartAbsences(alive []*Member, now time.Time) {
 	works := func(m *Member) bool { return m.assessment.LastResort && m.assessment.State == HealthWorking }
 	f.HasNoStandIn = len(alive) == 0 && !slices.ContainsFunc(f.Members, works)
