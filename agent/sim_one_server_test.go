@@ -63,7 +63,7 @@ func TestRandomUsersCannotTellAFarmFromOneServer(t *testing.T) {
 
 func drawLoginApp(seed uint64, random *rand.Rand) *loginApp {
 	flip := func() bool { return random.IntN(2) == 0 }
-	a := &loginApp{
+	return &loginApp{
 		loginFramework: loginFrameworks[seed%uint64(len(loginFrameworks))],
 		attributes: pickOne(random, "", "; Path=/", "; Path=/", "; Path=/shop") + pickOne(random, "", "; Domain=example.com") +
 			pickOne(random, "", "; SameSite=Lax", "; SameSite=Strict", "; SameSite=None; Secure") + pickOne(random, "", "; HttpOnly") +
@@ -72,11 +72,6 @@ func drawLoginApp(seed uint64, random *rand.Rand) *loginApp {
 		otherCookie: pickOne(random, "", "list=KEY; Path=/", "list=KEY; Path=/; SameSite=Lax; Max-Age=40",
 			"visitor=KEY; Path=/; Max-Age=31536000; HttpOnly", "language=de; Path=/"),
 	}
-	// If no name shows which of two random cookies is the session, they must reach equally far.
-	if a.isUnnamed && strings.HasPrefix(a.otherCookie, "list") {
-		a.otherCookie = "list=KEY" + a.attributes
-	}
-	return a
 }
 
 // loginFarm is a farm and one server with the same application.

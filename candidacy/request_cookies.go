@@ -7,7 +7,7 @@ type requestCookie string
 
 // cut returns the name and the value. ok is false if there is no equals sign.
 func (c requestCookie) cut() (name, value string, ok bool) {
-	name, value, ok = strings.Cut(strings.TrimSpace(string(c)), "=")
+	name, value, ok = strings.Cut(string(c), "=")
 	return name, strings.Trim(value, `"`), ok
 }
 
@@ -25,15 +25,9 @@ func (r *Request) parseCookies() {
 	r.pinsFarm = nil
 	for _, rest := range r.headerValues("Cookie") {
 		for rest != "" {
-			pair := rest
-			rest = ""
-			if i := strings.IndexByte(pair, ';'); i >= 0 {
-				pair, rest = pair[:i], pair[i+1:]
-			}
-			for pair != "" && (pair[0] == ' ' || pair[0] == '\t') {
-				pair = pair[1:]
-			}
-			if pair != "" {
+			var pair string
+			pair, rest, _ = strings.Cut(rest, ";")
+			if pair = strings.TrimSpace(pair); pair != "" {
 				r.cookieBuf = append(r.cookieBuf, requestCookie(pair))
 				r.mayHavePin = r.mayHavePin || strings.HasPrefix(pair, defaultCookieName)
 			}

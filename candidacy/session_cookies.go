@@ -83,20 +83,19 @@ func trimSecurePrefix(name string) string {
 	return strings.TrimPrefix(strings.TrimPrefix(name, "__Host-"), "__Secure-")
 }
 
-// findSession returns the name of the request's cookie that is most likely a session, or "". It
-// disregards the names in skip.
-func (c *stickyCookie) findSession(req *Request, skip ...string) (best string) {
+// findSession returns the request's cookie that is most likely a session, or "". It disregards the
+// names in skip.
+func (c *stickyCookie) findSession(req *Request, skip ...string) (best string, bestKind cookieKind) {
 	if name := c.findListed(req); name != "" && !slices.Contains(skip, name) {
-		return name
+		return name, listedSession
 	}
-	bestKind := noSession
 	for _, cookie := range req.cookies() {
 		name, value, _ := cookie.cut()
 		if kind := c.classify(name, value); kind > bestKind && !slices.Contains(skip, name) {
 			best, bestKind = name, kind
 		}
 	}
-	return best
+	return best, bestKind
 }
 
 // findListed returns the name of the request's first listedSession, or "". It is quick.

@@ -43,7 +43,8 @@ func (e *pinEditor) findUnpinned() string {
 	for _, p := range e.pins {
 		skip = append(skip, p.cookie)
 	}
-	return e.cookie.findSession(e.req, skip...)
+	name, _ := e.cookie.findSession(e.req, skip...)
+	return name
 }
 
 // write sets a pin, or deletes it if it has no token. Without attributes, it has those of its

@@ -115,12 +115,12 @@ func (r *Request) isKnown(value string) bool {
 // findPin returns the pin that decides about a request. Its token is "" if there is none.
 //
 // Pins differ if a session has begun in a request that lacked the cookie of another. One that is
-// not weak then decides. Of equals, the first does, whose path is longest, or the newest at its
-// place.
+// not weak then decides. Of equals, the first does, whose path is longest, or its newest rival.
 //
 // The sticky cookie is the only pin that release 2.0 knows. Each pin has a copy there, with its
-// token in upper case, which counts if a cache in front has removed the pins. A token in lower case
-// is not a copy, and so is newer than the pins. Either counts for any cookie that may be a session.
+// token in upper case. That counts if a cache in front has removed the pins, or if a sure session
+// has none because its cluster or farm was renamed. A token in lower case is not a copy, and so is
+// newer than the pins.
 func (c *stickyCookie) findPin(req *Request) (best pin) {
 	pins := req.pins()
 	if req.foundFor == c {
@@ -129,17 +129,26 @@ func (c *stickyCookie) findPin(req *Request) (best pin) {
 	for _, p := range pins {
 		switch {
 		case p.cookie == "", p.has(weakNote) && best.token != "" && !best.has(weakNote):
-		case best.token == "", p.has(weakNote) != best.has(weakNote), placeOf(p.scope) == placeOf(best.scope) && p.setAt() > best.setAt():
+		case best.token == "", p.has(weakNote) != best.has(weakNote), p.isRivalOf(&best) && p.setAt() > best.setAt():
 			best = p
 		}
 	}
-	if _, token := c.findToken(req); token != "" && (len(pins) == 0 || !isCopy(token) || c.pinsAll) {
-		if cookie := c.findSession(req); cookie != "" || c.pinsAll {
+	if _, token := c.findToken(req); token != "" && (best.token == "" || !isCopy(token) || c.pinsAll) {
+		cookie, kind := c.findSession(req)
+		if kind >= localSession || c.pinsAll || (cookie != "" && (len(pins) == 0 || !isCopy(token))) {
 			best = pin{token: token, cookie: cookie, isSticky: true}
 		}
 	}
 	req.found, req.foundFor = best, c
 	return best
+}
+
+// isRivalOf reports whether two pins must name one member. Sure sessions at different places may be
+// those of two applications.
+func (p *pin) isRivalOf(o *pin) bool {
+	_, path, _ := strings.Cut(p.scope, "/")
+	_, otherPath, _ := strings.Cut(o.scope, "/")
+	return placeOf(p.scope) == placeOf(o.scope) || (p.has(weakNote) && path == otherPath)
 }
 
 func isCopy(token string) bool { return strings.ContainsAny(token, "ABCDEF") }

@@ -51,7 +51,8 @@ func (r *Request) CookieFor(m *node.Member) MemberCookie {
 		g.isDue = (g.mayAdopt && c.mayAdoptListed(r)) || g.moves(&owner, &owner)
 		for _, p := range r.pins() {
 			g.isDue, g.hasOtherPins = g.isDue || g.moves(&p, &owner), g.hasOtherPins || p.cookie == ""
-			if p.hasLeft(m) && (p.token == owner.token || g.moves(&p, &owner)) {
+			mayBeLogin := !p.has(weakNote) || owner.has(weakNote) || owner.isSticky
+			if mayBeLogin && p.hasLeft(m) && (p.token == owner.token || g.moves(&p, &owner)) {
 				g.hidden += ";" + p.cookie + ";"
 			}
 		}

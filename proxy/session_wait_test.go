@@ -100,6 +100,25 @@ func TestMemberNeverGetsBackASessionThatHasLeftIt(t *testing.T) {
 	}
 }
 
+func TestCookieBesideTheSessionIsNotHidden(t *testing.T) {
+	const cart = "cart=9c1f04ab7e3d5208"
+	inSessionLab(t, func(t *testing.T, s *sessionLab) {
+		b := s.newBrowser()
+		first := b.visit("/", moodleSession, cart)
+		s.stop(first)
+		b.visit("/")
+		for _, name := range strings.Fields(allServers) {
+			s.stop(name)
+		}
+		s.start(first)
+		s.pass(time.Minute)
+		got := b.visit("/")
+		if cookies := b.last.Header.Get("Got-Cookie"); got != first || !strings.Contains(cookies, cart) || strings.Contains(cookies, moodleSession) {
+			t.Errorf("a session that has left %s reaches %s with %q", first, got, cookies)
+		}
+	})
+}
+
 func TestCookieOfAnotherApplicationIsNotHidden(t *testing.T) {
 	inSessionLab(t, func(t *testing.T, s *sessionLab) {
 		b := s.newBrowser()

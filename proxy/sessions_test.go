@@ -267,6 +267,37 @@ func TestPinsForOnePlaceComeTogether(t *testing.T) {
 	})
 }
 
+// Neither cookie has a session's name, and the login's host does not get the older one.
+func TestNewerOfTwoPossibleSessionsDecides(t *testing.T) {
+	inSessionLab(t, func(t *testing.T, s *sessionLab) {
+		for range 8 {
+			b := s.newBrowser()
+			b.visit("/", "list=9c1f04ab7e3d5208")
+			s.pass(time.Second)
+			b.host = "m.example.com"
+			owner := b.visit("/", "i_like_gitea=8fq2k4n6d0b1c7e9; Domain=example.com")
+			b.host = "www.example.com"
+			b.wantServers("/", owner)
+		}
+	})
+}
+
+func TestSessionsOutlastANewNameOfTheCluster(t *testing.T) {
+	inSessionLab(t, func(t *testing.T, s *sessionLab) {
+		b, visitor := s.newBrowser(), s.newBrowser()
+		owner := b.visit("/", moodleSession)
+		visitor.visit("/", moodleSession)
+		visitor.store("MoodleSession=; Max-Age=0", "list=9c1f04ab7e3d5208")
+		site := s.webSite("byRandom")
+		site.Cluster = "renamed"
+		s.front.SetSite(site)
+		b.wantServers("/", owner)
+		b.visit("/", moodleSession)
+		b.wantServers("/", owner)
+		visitor.wantServers("/", allServers)
+	})
+}
+
 func TestSessionWithoutAPinGetsOne(t *testing.T) {
 	const fromPHP = "Thu, 19 Nov 1981 08:52:00 GMT"
 	inSessionLab(t, func(t *testing.T, s *sessionLab) {
