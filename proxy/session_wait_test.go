@@ -74,7 +74,8 @@ func TestSessionStaysOnTheStandInThatHasAnsweredAPage(t *testing.T) {
 // there.
 func TestMemberNeverGetsBackASessionThatHasLeftIt(t *testing.T) {
 	const laravel = "shop_session=eyJpdiI6"
-	for _, cookie := range []string{moodleSession, laravel + "AAAA1111"} {
+	for i := range 12 { // the stand-in depends on the key
+		cookie := fmt.Sprint([]string{moodleSession, laravel + "AAAA"}[i%2], i)
 		inSessionLab(t, func(t *testing.T, s *sessionLab) {
 			b := s.newBrowser()
 			name, _, _ := strings.Cut(cookie, "=")
@@ -269,6 +270,48 @@ func TestWaitingRequestsLeaveAsFastAsTheyAreAnswered(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestFileAvoidsAnOwnerThatAcceptsNoConnection(t *testing.T) {
+	inSessionLab(t, func(t *testing.T, s *sessionLab) {
+		b := s.newBrowser()
+		owner := b.visit("/", moodleSession)
+		s.stop(owner)
+		s.pass(time.Second)
+		s.net.SetBlackholed(s.addrs[owner], true)
+		b.visit("/a.css")
+		begun := time.Now()
+		if got := b.visit("/b.css"); got == owner || time.Since(begun) > time.Second/10 {
+			t.Errorf("a file of a session on %s reaches %s after %v", owner, got, time.Since(begun))
+		}
+	})
+}
+
+func TestKeyThatAlwaysChangesKeepsItsStandIn(t *testing.T) {
+	inSessionLab(t, func(t *testing.T, s *sessionLab) {
+		b, laravel := s.newBrowser(), "shop_session=eyJpdiI6"+strings.Repeat("A1", 100)
+		s.stop(b.visit("/", laravel))
+		failure := url.Values{"Status": {"500"}} // so that the pin stays
+		first := b.request("GET", "/", failure)
+		for i := range 12 {
+			b.store(fmt.Sprint(laravel, i))
+			if got := b.request("GET", "/", failure); got != first {
+				t.Fatalf("the session reaches %s and %s", first, got)
+			}
+		}
+	})
+}
+
+func TestPageThatCrashesItsServerIsRepeatedOnce(t *testing.T) {
+	inSessionLab(t, func(t *testing.T, s *sessionLab) {
+		b := s.newBrowser()
+		owner, begun := b.visit("/", moodleSession), time.Now()
+		b.visit("/crash")
+		if took := time.Since(begun).Round(time.Second); b.last.StatusCode < 500 || took != ownerLossPause {
+			t.Errorf("the page gets %d after %v", b.last.StatusCode, took)
+		}
+		b.wantServers("/", owner)
+	})
 }
 
 func TestSessionsWaitForADeadHostOnce(t *testing.T) {

@@ -48,6 +48,9 @@ func inSessionLab(t *testing.T, test func(*testing.T, *sessionLab)) {
 
 func (s *sessionLab) start(name string) {
 	s.servers[name] = s.serve(s.addrs[name], http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/crash" {
+			panic(http.ErrAbortHandler)
+		}
 		maps.Copy(w.Header(), r.URL.Query())
 		w.Header().Set("Got-Cookie", r.Header.Get("Cookie"))
 		if status, err := strconv.Atoi(r.URL.Query().Get("Status")); err == nil {
@@ -173,6 +176,25 @@ func TestEveryChainOfAFarmFollowsItsSessions(t *testing.T) {
 		if got := fmt.Sprint(e); !strings.Contains(got, "holds the session; pinned by MoodleSession") {
 			t.Errorf("explain does not mention the session: %s", got)
 		}
+	})
+}
+
+func TestSessionOfAnotherFarmPinsNobody(t *testing.T) {
+	inSessionLab(t, func(t *testing.T, s *sessionLab) {
+		s.front.SetSite(&Settings{Routes: s.routes(
+			route.Route{Path: "/", Farm: "web", Chain: s.chain("byRandom")}, route.Route{Path: "/api", Farm: "api", Chain: s.chain("byRandom")},
+		)})
+		b := s.newBrowser()
+		b.visit("/api", "JSESSIONID=0A1B2C3D4E5F6A7B; Path=/")
+		b.wantServers("/", allServers)
+	})
+}
+
+func TestErrorPagePinsNoNewClient(t *testing.T) {
+	inSessionLab(t, func(t *testing.T, s *sessionLab) {
+		b := s.newBrowser()
+		b.request("GET", "/", url.Values{"Status": {"500"}, "Set-Cookie": {moodleSession}})
+		b.wantServers("/", allServers)
 	})
 }
 
