@@ -194,6 +194,7 @@ func TestResponseBuffering(t *testing.T) {
 		"route opts out":    {Settings{}, "/unbuffered", true},
 		"X-Accel-Buffering": {Settings{}, "/?X-Accel-Buffering=no", true},
 		"event stream":      {Settings{}, "/?Content-Type=text/event-stream", true},
+		"incremental":       {Settings{}, "/?Incremental=%3F1", true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBufferLab(t, tc.site, server, func(t *testing.T, b *bufferLab) {

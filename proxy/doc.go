@@ -39,7 +39,8 @@
 // member that is away. cookie.go routes by signed cookies, and ntlm.go by connection.
 //
 // Sharing connections and memory: buffering.go, flush_delay.go and idle_stream.go pace bodies.
-// fair_share.go and health_check.go keep connections to a member available.
+// upload_parts.go splits resumable uploads. fair_share.go and health_check.go keep connections to a
+// member available.
 //
 // State for filters: access.go, bans.go, rate_limits.go, rewrite.go and subrequest.go.
 //

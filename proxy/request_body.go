@@ -33,10 +33,13 @@ type requestBody struct {
 	isEmpty       bool
 	clientSending bool           // the client got 100 Continue or does not wait for it
 	sentContinue  bool           // the agent itself sent 100 Continue
+	sendsParts    bool           // see sendPart
 	pump          *bodyPump      // streams the body to the current member; may be nil
 	buf           *socket.Buffer // the beginning, or what follows spooled; may be nil
 	spooled       *spool.File    // the beginning of a buffered body; may be nil
-	bytesRead     int64          // from the client
+	bytesRead     int64          // from the client, without bytesInParts
+	bytesInParts  int64          // accepted by a member; see sendPart
+	idleFor       time.Duration  // for how long readIntoMemory has waited in vain
 	err           error          // ended the reading; io.EOF on success
 }
 
@@ -66,40 +69,72 @@ func (b *requestBody) prefetch() error {
 	case x.req.Length > maxReplayBytes:
 		return nil
 	}
-	b.readIntoMemory(int(x.req.Length))
+	for isPaused := true; isPaused; {
+		isPaused = b.readIntoMemory(int(x.req.Length))
+	}
 	if b.err == nil {
 		b.err = io.EOF
 	}
 	return b.clientErr()
 }
 
-// readIntoMemory reads until b.buf holds want bytes or b.err is set.
-func (b *requestBody) readIntoMemory(want int) {
+// uploadPauseTime is the silence after which readIntoMemory returns. It also bounds the time until
+// a ban ends an upload.
+const uploadPauseTime = time.Second
+
+// readIntoMemory reads until b.buf holds want bytes, b.err is set, or the client pauses.
+func (b *requestBody) readIntoMemory(want int) (isPaused bool) {
 	x := b.x
+	defer x.updateNow()
 	if b.buf == nil {
 		b.buf = socket.NewBuffer(min(want, initialBodyBuffer))
 	}
-	var renewed time.Time
+	var renewed, deadline time.Time
 	for b.err == nil && b.buf.Len() < want {
 		if len(b.buf.Space()) == 0 {
 			b.buf = b.buf.Grown(want)
 		}
 		if now := x.h.cfg.Now(); now.Sub(renewed) > time.Second/10 {
+			b.err = x.checkUpload(now)
+			if b.err != nil {
+				break
+			}
 			renewed = now
-			x.downstream.setBodyDeadline(x.bodyDeadline(now))
+			deadline = x.bodyDeadline(now, min(uploadPauseTime, x.site.ClientIdle-b.idleFor))
+			x.downstream.setBodyDeadline(deadline)
 		}
 		space := b.buf.Space()
 		n, err := x.downstream.readBody(space[:min(len(space), want-b.buf.Len())])
 		b.buf.Add(n)
+		if n > 0 {
+			b.idleFor = 0
+		}
+		if socket.TimedOut(err) && !x.totalTimeoutPassed(deadline) {
+			b.idleFor += deadline.Sub(renewed)
+			if b.idleFor < x.site.ClientIdle {
+				b.recordRead(n, nil)
+				return b.err == nil
+			}
+		}
 		b.recordRead(n, err)
 	}
-	x.updateNow()
+	return false
 }
 
-// bodyDeadline returns the deadline for the next read of the body, capped by the total timeout.
-func (x *exchange) bodyDeadline(now time.Time) time.Time {
-	by := now.Add(x.site.ClientIdle)
-	if !x.timeouts.totalDeadline.IsZero() && x.timeouts.totalDeadline.Before(by) {
+// checkUpload is called repeatedly while a body arrives. It lists the request as open, and returns
+// an error if its client has been banned meanwhile.
+func (x *exchange) checkUpload(now time.Time) error {
+	if now.Sub(x.outcome.Start) < hedging.FirstCheckDelay {
+		return nil
+	}
+	x.markOpen(PartyClient)
+	return x.recheckBans(now)
+}
+
+// bodyDeadline returns the deadline for a read of the body, capped by the total timeout.
+func (x *exchange) bodyDeadline(now time.Time, timeout time.Duration) time.Time {
+	by := now.Add(timeout)
+	if x.totalTimeoutPassed(by) {
 		return x.timeouts.totalDeadline
 	}
 	return by
@@ -149,7 +184,7 @@ func (b *requestBody) awaitShortBody() error {
 func (b *requestBody) recordRead(n int, err error) {
 	b.bytesRead += int64(n)
 	switch limit := b.x.maxBody(); {
-	case limit > 0 && b.bytesRead > limit:
+	case limit > 0 && b.bytesInParts+b.bytesRead > limit:
 		b.err = failure.New(failure.BodyTooLarge, nil)
 	case err != nil:
 		b.err = err
@@ -449,6 +484,7 @@ func (p *bodyPump) read(space []byte) []byte {
 	}
 	b.recordRead(n, err)
 	if !b.isReplayable() {
+		b.spooled.Close()
 		b.buf.Release()
 		b.buf = nil
 	}

@@ -39,7 +39,7 @@ var (
 	Buffer = declare(Kind{
 		Name:    "buffer",
 		Meaning: "Bodies could not be buffered in the last 10 minutes.",
-		Fix:     "Raise `proxy.buffer_total`, or make `proxy.buffer_dir` writable.",
+		Fix:     "Raise `proxy.buffer_total`, make `proxy.buffer_dir` writable, free its disk, or ban the client.",
 	})
 	Certificate = declare(Kind{
 		Name:     "certificate",

@@ -2,16 +2,10 @@
 package spool
 
 import (
-	"errors"
 	"os"
+	"sync"
 	"sync/atomic"
 	"time"
-)
-
-// Errors for a write that would exceed a limit.
-var (
-	ErrBodyLimit  = errors.New("the body is larger than proxy.buffer_max")
-	ErrTotalLimit = errors.New("buffered bodies have reached proxy.buffer_total")
 )
 
 // Config says where files are created and how large they may grow.
@@ -19,11 +13,16 @@ type Config struct {
 	Dir      string // "" means the system's temporary directory
 	MaxBody  int64  // bytes per file
 	MaxTotal int64  // bytes of all files of a Store
+	Client   uint64 // the files of one client share a limit
 }
 
 // Store accounts for the disk space of its files. The zero value is ready to use.
 type Store struct {
-	used    atomic.Int64
+	mu        sync.Mutex
+	used      int64
+	unwritten int64            // the part of used that the disk may still report as free
+	byClient  map[uint64]int64 // the parts of used, without zeros
+
 	failure atomic.Pointer[Failure]
 }
 
@@ -34,7 +33,11 @@ type Failure struct {
 }
 
 // Used returns the total size of the open files.
-func (s *Store) Used() int64 { return s.used.Load() }
+func (s *Store) Used() int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.used
+}
 
 // LastFailure returns the most recent failure, or nil.
 func (s *Store) LastFailure() *Failure { return s.failure.Load() }
@@ -65,20 +68,14 @@ func (f *File) Append(p []byte) error {
 	if f.size+n > f.cfg.MaxBody {
 		return ErrBodyLimit
 	}
-	err := ErrTotalLimit
-	if f.store.used.Add(n) <= f.cfg.MaxTotal {
-		err = f.writeAt(p, f.size)
-	}
+	err := f.grow(p)
 	if err != nil {
-		f.store.used.Add(-n)
 		f.store.failure.Store(&Failure{err, time.Now()})
-		return err
 	}
-	f.size += n
-	return nil
+	return err
 }
 
-func (f *File) writeAt(p []byte, offset int64) (err error) {
+func (f *File) grow(p []byte) (err error) {
 	if f.file == nil {
 		f.file, err = os.CreateTemp(f.cfg.Dir, ".buffer-")
 		if err != nil {
@@ -88,18 +85,28 @@ func (f *File) writeAt(p []byte, offset int64) (err error) {
 			return err
 		}
 	}
-	_, err = f.file.WriteAt(p, offset)
-	return err
+	n := int64(len(p))
+	if err := f.store.reserve(f, n); err != nil {
+		return err
+	}
+	_, err = f.file.WriteAt(p, f.size)
+	f.store.endWrite(n)
+	if err != nil {
+		f.store.release(f, n)
+		return err
+	}
+	f.size += n
+	return nil
 }
 
 // ReadAt implements io.ReaderAt for offsets below Size.
 func (f *File) ReadAt(p []byte, offset int64) (int, error) { return f.file.ReadAt(p, offset) }
 
-// Close deletes the file and returns its space to the store.
+// Close deletes the file and returns its space to the store. The File is then empty.
 func (f *File) Close() {
 	if f != nil && f.file != nil {
 		_ = f.file.Close()
-		f.store.used.Add(-f.size)
+		f.store.release(f, f.size)
 		f.file, f.size = nil, 0
 	}
 }

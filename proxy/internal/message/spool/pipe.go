@@ -62,7 +62,7 @@ func (p *Pipe) spillTail() (err error) {
 	offset := p.file.Size()
 	if n := len(p.free); n > 0 {
 		offset, p.free = p.free[n-1], p.free[:n-1]
-		err = p.file.writeAt(p.tail.Data(), offset)
+		_, err = p.file.file.WriteAt(p.tail.Data(), offset)
 	} else {
 		err = p.file.Append(p.tail.Data())
 	}

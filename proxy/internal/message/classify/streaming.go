@@ -1,0 +1,67 @@
+package classify
+
+import (
+	"bytes"
+	"regexp"
+
+	"backhand/proxy/h1"
+	"backhand/proxy/internal/message/headers"
+)
+
+// Streaming says how a protocol that needs streaming gets it. The values matter for a request of
+// unknown length, because one with a length is streamed for all but NoStreaming.
+//
+// A protocol's headers describe the client, and do not prove that the server reads a chunked body.
+// Django, uWSGI and PHP behind Apache take it for an empty one, whichever protocol they serve. So
+// each protocol has the lowest value that meets its need.
+type Streaming uint8
+
+const (
+	// NoStreaming is for all other messages.
+	NoStreaming Streaming = iota
+	// StreamInParts is for resumable uploads, whose server must have what arrived before a
+	// connection broke. They can be sent as several requests, each with a length.
+	StreamInParts
+	// StreamWhenFull is for bodies that may exceed any buffer. They are buffered while there is
+	// space. Their clients verify what the server has received.
+	StreamWhenFull
+	// StreamByDefault is for a message that may wait for a reply. A route that buffers requests
+	// still buffers one of unknown length.
+	StreamByDefault
+	// StreamAlways is for a message that may never end, or that asks not to be buffered.
+	StreamAlways
+)
+
+// streamingProtocols lists the protocols that need streaming, other than gRPC and upgrades. The
+// first match applies.
+var streamingProtocols = []struct {
+	header, value string         // an empty value matches any; parameters are ignored
+	path          *regexp.Regexp // in place of a header
+	streaming     Streaming
+}{
+	{header: "X-Accel-Buffering", value: "no", streaming: StreamAlways},
+	{header: "Content-Type", value: "text/event-stream", streaming: StreamAlways},
+	{header: "Content-Type", value: "multipart/x-mixed-replace", streaming: StreamAlways},
+	{header: "Incremental", value: "?1", streaming: StreamByDefault}, // RFC 10036
+	{header: "Content-Type", value: "application/x-git-receive-pack-request", streaming: StreamWhenFull},
+	{path: regexp.MustCompile(`/v2/.+/blobs/uploads/`), streaming: StreamWhenFull}, // container registries
+	{header: "Tus-Resumable", streaming: StreamInParts},
+	{header: "Upload-Complete", streaming: StreamInParts}, // draft-ietf-httpbis-resumable-upload
+}
+
+// StreamingOf looks up the protocol of a request, or of a response, for which urlPath is "".
+func StreamingOf(s *h1.Section, urlPath string) Streaming {
+	for i := range streamingProtocols {
+		p := &streamingProtocols[i]
+		if (p.path == nil && hasHeader(s, p.header, p.value)) || (p.path != nil && p.path.MatchString(urlPath)) {
+			return p.streaming
+		}
+	}
+	return NoStreaming
+}
+
+func hasHeader(s *h1.Section, name, want string) bool {
+	value, ok := s.Lookup(name)
+	value, _, _ = bytes.Cut(value, []byte(";"))
+	return ok && (want == "" || headers.EqualFold(bytes.TrimSpace(value), want))
+}
