@@ -370,6 +370,7 @@ func (a *apacheConverter) buildRule(m match, t proxyTarget, sections []apacheSec
 	a.convertAccessControl(r.scope, r)
 	if !r.deniesAll {
 		a.convertBackhandChain(r, r.scope)
+		noteBufferLimit(r.scope.findEffective("limitrequestbody"))
 	}
 	for _, d := range r.scope.findAll("*header limitrequestbody") {
 		d.setDefaultNote(LeftToWebServer, "")
@@ -447,6 +448,7 @@ func (a *apacheConverter) convertProxySettings(r *rule, s scope, pass *directive
 	if d := s.findEffective("limitrequestbody"); d != nil {
 		r.set("max_body", tomlSize(d.arg(0)), d)
 	}
+	setApacheBuffering(s, r, pass)
 	for _, d := range s.findAll("header requestheader") {
 		convertApacheHeader(r, d, false)
 	}

@@ -59,6 +59,7 @@ func (h haproxyConverter) backendRules(front scope, name string, m match, from .
 	r.forwardTo(h.backendFarm(back), "")
 	timeout := back.findEffective("timeout/server")
 	r.setTimeout("response_head", haproxyTimeout(timeout), timeout)
+	r.set("buffer", "false") // HAProxy never stores a whole body
 	for _, variant := range convertHAProxyHeaders(front, back, r) {
 		rules = append(rules, h.replacePathRules(back, variant)...)
 	}

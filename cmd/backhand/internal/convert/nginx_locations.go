@@ -293,6 +293,7 @@ func (n nginxConverter) contentRules(s scope, m match, prefix string) []*rule {
 	default:
 		r.forwardTo(n.localFarm(), "")
 		r.viaLocalServer = true
+		noteBufferLimit(s.findEffective("client_max_body_size"))
 		for _, d := range slices.Concat(s.findInnermost("add_header"), in.findAll("set")) {
 			d.setDefaultNote(LeftToWebServer, "")
 		}
@@ -395,7 +396,7 @@ func (n nginxConverter) socketFarm(socket string, d *directive) func(base string
 // convertProxySettings sets the buffering and the header rules of a proxied rule.
 func (n nginxConverter) convertProxySettings(s scope, r *rule, d *directive, host string) {
 	if d.name == "proxy_pass" {
-		setBuffering(s, r, d)
+		setNginxBuffering(s, r, d)
 		n.convertProxyRedirect(s, r)
 	}
 	// For a single site file, the main file may have another limit than nginx's default.
@@ -418,22 +419,6 @@ func (n nginxConverter) convertProxySettings(s scope, r *rule, d *directive, hos
 		r.editHeader(responseHeadersKey, d.arg(0), "", false, true, d)
 	}
 	n.convertAddHeader(s, r)
-}
-
-// setBuffering enables the same request and response buffering as nginx, which defaults to both.
-func setBuffering(s scope, r *rule, pass *directive) {
-	requests, responses := s.findEffective("proxy_request_buffering"), s.findEffective("proxy_buffering")
-	switch {
-	case requests.matches("*/off"): // no other value streams a body of unknown length
-		r.set("buffer", "false", requests, responses)
-		if !responses.matches("*/off") {
-			requests.addNote(Approximated, "responses are not buffered either")
-		}
-	case responses.matches("*/off"):
-		r.set("buffer", tomlString("request"), requests, responses)
-	default:
-		r.set("buffer", "true", pass, requests, responses)
-	}
 }
 
 func (n nginxConverter) convertAddHeader(s scope, r *rule) {
