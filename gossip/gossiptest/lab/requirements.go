@@ -32,6 +32,10 @@ func requirements() []requirement {
 		{"sshd", requireFile("/usr/sbin/sshd"), "openssh-server"},
 		{"sudo", requireProgram("sudo"), "sudo"},
 		{"gunicorn", requireProgram("gunicorn"), "gunicorn"},
+		{"django", requireFile("/usr/lib/python3/dist-packages/django"), "python3-django"},
+		{"docker-registry", requireProgram("docker-registry"), "docker-registry"},
+		{"skopeo", requireProgram("skopeo"), "skopeo"},
+		{"tusd", requireProgram("tusd"), ""}, // .ci/run installs it
 		{"haproxy", requireProgram("haproxy"), "haproxy"},
 		{"php", requireFile("/usr/lib/apache2/modules/libphp*.so"), "libapache2-mod-php"},
 		{"php-fpm", requireFile("/usr/sbin/php-fpm*"), "php-fpm"},
