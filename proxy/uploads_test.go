@@ -247,7 +247,7 @@ func TestResumableUploadKeepsWhatArrived(t *testing.T) {
 
 func TestResumableUploadOverHTTP3(t *testing.T) {
 	s, dir, body := new(resumableServer), t.TempDir(), randomBody(600_000)
-	inHTTP3(t, s.ServeHTTP, func(site *Settings) { site.BufferDir = dir }, func(t *testing.T, l *http3Lab) {
+	inHTTP3(t, s.ServeHTTP, func(site *Settings) { site.BufferDir, site.Routes = dir, nil }, func(t *testing.T, l *http3Lab) {
 		r, w := io.Pipe()
 		go func() {
 			_, _ = w.Write(body[:300_000])
