@@ -178,7 +178,8 @@ func TestUploadResumesAtTusd(t *testing.T) {
 					t.Fatal(err)
 				}
 				defer res.Body.Close()
-				if text, _ := io.ReadAll(res.Body); res.StatusCode/100 != 2 {
+				text, _ := io.ReadAll(res.Body)
+				if res.StatusCode/100 != 2 {
 					t.Fatalf("%s: %s: %s", method, res.Status, text)
 				}
 				return res.Header
