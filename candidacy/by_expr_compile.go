@@ -12,8 +12,10 @@ import (
 	"github.com/expr-lang/expr/ast"
 	"github.com/expr-lang/expr/builtin"
 	"github.com/expr-lang/expr/file"
+	"github.com/expr-lang/expr/parser"
 
 	"backhand/gossip/node"
+	"backhand/gossip/text/regex"
 )
 
 const (
@@ -32,6 +34,9 @@ func compileExpr(source string) (*expression, error) {
 		return nil, fmt.Errorf("EXPRESSION is %d bytes long, want at most %d", len(source), maxExprLen)
 	case !utf8.ValidString(source):
 		return nil, errors.New("EXPRESSION is not valid UTF-8")
+	}
+	if err := checkPatternSizes(source); err != nil {
+		return nil, fmt.Errorf("EXPRESSION: %w", err)
 	}
 	names := exprVars()
 	options := exprOptions(names)
@@ -76,6 +81,28 @@ func compileExpr(source string) (*expression, error) {
 		e.atAnyLoad.accepts = e.accepts
 	}
 	return e, nil
+}
+
+// checkPatternSizes must precede the library's type check, which compiles the patterns. That also
+// reports all other errors.
+func checkPatternSizes(source string) error {
+	tree, err := parser.Parse(source)
+	if err != nil {
+		return nil
+	}
+	var budget regex.Budget
+	exceeds := func(n ast.Node) bool {
+		b, ok := n.(*ast.BinaryNode)
+		if !ok || b.Operator != "matches" {
+			return false
+		}
+		pattern, ok := b.Right.(*ast.StringNode)
+		return ok && errors.Is(budget.Add(pattern.Value), regex.ErrTooLarge)
+	}
+	if ast.Find(tree.Node, exceeds) != nil {
+		return regex.ErrTooLarge
+	}
+	return nil
 }
 
 // exprOptions returns the library's options for an expression with the given variables.

@@ -1,13 +1,13 @@
 package candidacy
 
 import (
-	"regexp"
 	"slices"
 
 	"backhand/gossip/node"
+	"backhand/gossip/text/regex"
 )
 
-// maxPatternLen limits a pattern, in bytes. Package regexp limits its compiled size.
+// maxPatternLen limits a pattern, in bytes.
 const maxPatternLen = 256
 
 func byHostname() Spec {
@@ -28,7 +28,7 @@ func makeByHostname(a *Args) Step {
 		a.Fail("REGEXP is %d bytes long, want at most %d", len(pattern), maxPatternLen)
 		return Step{}
 	}
-	re, err := regexp.Compile(pattern)
+	re, err := regex.Compile(pattern)
 	if err != nil {
 		a.Fail("REGEXP is %q: %w", pattern, err)
 		return Step{}

@@ -3,9 +3,10 @@ package config
 import (
 	"cmp"
 	"net/http"
-	"regexp"
 	"slices"
 	"strings"
+
+	"backhand/gossip/text/regex"
 )
 
 // otherNamesRoute is the name of the route with which setup refuses unknown hosts.
@@ -36,7 +37,7 @@ func (p *parser) warnRoutesWithoutSite() {
 // file or with the same farm.
 func (p *parser) findOverridingSite(r Route) (first *Route) {
 	fileOf := func(r Route) string { return strings.TrimRight(r.Source, "0123456789") }
-	pattern, err := regexp.Compile(r.HostRegex)
+	pattern, err := regex.Compile(r.HostRegex)
 	for i, site := range p.cfg.Route {
 		if err != nil || !isSiteRoute(p.routeTables[i]) || !slices.ContainsFunc(site.Host, pattern.MatchString) {
 			continue

@@ -1,9 +1,10 @@
 package config
 
 import (
-	"regexp"
 	"slices"
 	"strings"
+
+	"backhand/gossip/text/regex"
 )
 
 // Site is a group of host names that one farm serves. Names belong together if one route sends all
@@ -78,7 +79,7 @@ func (p *parser) collectSites() {
 		if len(hosts) > 0 {
 			return l.add(i, farm, hosts, aliases)
 		}
-		pattern, err := regexp.Compile(p.cfg.Route[i].HostRegex)
+		pattern, err := regex.Compile(p.cfg.Route[i].HostRegex)
 		isOther := func(name string) bool { return isTaken[name] || err != nil || !pattern.MatchString(name) }
 		names := slices.Concat(certified, without(p.findCheckHost(farm), certified))
 		return l.add(i, farm, slices.DeleteFunc(names, isOther), []string{""})

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"backhand/gossip/text/regex"
 )
 
 // captureTarget is the target of a rewrite or redirect that needs path_regex or host_regex.
@@ -117,7 +119,7 @@ func groupBeginsWithSlash(pattern, group string) bool {
 	}
 	for _, part := range tree.Sub {
 		if part.Op == syntax.OpCapture && (part.Name == group || strconv.Itoa(part.Cap) == group) {
-			if re, err := regexp.Compile(part.String()); err == nil {
+			if re, err := regex.Compile(part.String()); err == nil {
 				prefix, _ := re.LiteralPrefix()
 				return strings.HasPrefix(prefix, "/")
 			}

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"backhand/gossip/text/regex"
 )
 
 // convertResponseRules adds error pages and compression to the rules whose requests no longer pass
@@ -198,7 +200,7 @@ func nginxLocationFor(server *directive, uri string) *directive {
 			if kind == "~*" {
 				text = "(?i)" + text
 			}
-			if matches, _ := regexp.MatchString(text, uri); matches {
+			if re, err := regex.Compile(text); err == nil && re.MatchString(uri) {
 				firstRegexp = d
 			}
 		}

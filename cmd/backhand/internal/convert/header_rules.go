@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"backhand/gossip/text/regex"
 )
 
 // agentManagedHeaders maps request headers that the agent handles to their redundant values.
@@ -91,7 +93,7 @@ func (r *rule) removeForAllRequests(name string, d *directive) {
 
 // replaceInHeader replaces each match of pattern in a header. known is as in editHeader.
 func (r *rule) replaceInHeader(direction, name, pattern, with string, known bool, d *directive) {
-	if _, err := regexp.Compile(pattern); err != nil || !known {
+	if _, err := regex.Compile(pattern); err != nil || !known {
 		d.addNote(NotConverted, "the pattern is not valid RE2 syntax, or the value has no placeholder: "+
 			"write regex and replace in "+direction)
 		return

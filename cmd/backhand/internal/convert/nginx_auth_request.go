@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"backhand/gossip/text/regex"
 )
 
 const (
@@ -125,7 +127,7 @@ func isCertainLocation(location *directive) bool {
 	return path != "/" && !strings.HasPrefix(kind, "~") &&
 		!slices.ContainsFunc(location.parent.findAll("location"), func(d *directive) bool {
 			kind, pattern := parseLocation(d)
-			_, err := regexp.Compile(pattern)
+			_, err := regex.Compile(pattern)
 			return strings.HasPrefix(kind, "~") && err != nil
 		})
 }

@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"backhand/gossip/text/regex"
 )
 
 // nginxAssignments are the directives that assign to the variable in their first argument.
@@ -176,7 +178,7 @@ func evaluateConstantIf(d *directive) truth {
 	case strings.HasSuffix(words[1], "=") && !strings.Contains(words[2], "$"):
 		return truthOf((words[0] == words[2]) == (words[1] == "="))
 	case strings.Contains(words[1], "~"):
-		if re, err := regexp.Compile(withIgnoreCase(words[2], strings.HasSuffix(words[1], "*"))); err == nil {
+		if re, err := regex.Compile(withIgnoreCase(words[2], strings.HasSuffix(words[1], "*"))); err == nil {
 			return truthOf(re.MatchString(words[0]) == (words[1][0] == '~'))
 		}
 	}

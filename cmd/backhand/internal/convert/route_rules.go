@@ -10,6 +10,7 @@ import (
 
 	"backhand/agent/config"
 	"backhand/gossip/text/human"
+	"backhand/gossip/text/regex"
 )
 
 // match selects a subset of a site's requests.
@@ -129,7 +130,7 @@ func not(when string) string { return "!(" + when + ")" }
 // without unexpanded variables.
 func regexpCondition(operand, pattern string, ignoreCase bool) (string, bool) {
 	pattern = patternEscaper.Replace(withIgnoreCase(pattern, ignoreCase))
-	_, err := regexp.Compile(pattern)
+	_, err := regex.Compile(pattern)
 	return operand + " matches `" + pattern + "`", err == nil && !strings.Contains(pattern, "`") &&
 		human.Printable(pattern) == pattern && !variableReference.MatchString(pattern)
 }

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"backhand/gossip/text/regex"
 )
 
 // site is an Apache virtual host, an nginx server or an HAProxy frontend.
@@ -112,7 +114,7 @@ func (h *claimedHosts) add(names []string, patterns []hostPattern) {
 		h.names[name] = true
 	}
 	for _, p := range patterns {
-		if re, err := regexp.Compile(p.expr); err == nil && p.expr != "" {
+		if re, err := regex.Compile(p.expr); err == nil && p.expr != "" {
 			h.patterns = append(h.patterns, re)
 		}
 	}

@@ -12,11 +12,14 @@ import (
 	"maps"
 	"net/netip"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/expr-lang/expr/ast"
 	"github.com/expr-lang/expr/file"
 	"github.com/expr-lang/expr/parser"
+
+	"backhand/gossip/text/regex"
 )
 
 // RequestValues provides all values of a request's headers, cookies and query arguments by name.
@@ -91,6 +94,25 @@ func (p scopedNode) child(n ast.Node) scopedNode { return scopedNode{n, p.bindin
 type compiler struct {
 	nodeCount int
 	err       *file.Error
+	patterns  []string // those in budget; a bound name repeats its pattern at no cost
+	budget    regex.Budget
+}
+
+// compilePattern returns the pattern in p, and its compiled form unless there is an error.
+func (c *compiler) compilePattern(p scopedNode) (pattern string, re *regexp.Regexp) {
+	var err error
+	pattern = c.stringLiteral(p)
+	if !slices.Contains(c.patterns, pattern) {
+		c.patterns = append(c.patterns, pattern)
+		err = c.budget.Add(pattern)
+	}
+	if err == nil && c.err == nil {
+		re, err = CompileRegexp(pattern)
+	}
+	if err != nil {
+		c.errorf(p, "%v", err)
+	}
+	return pattern, re
 }
 
 func (c *compiler) errorf(p scopedNode, format string, args ...any) {
@@ -193,11 +215,7 @@ func (c *compiler) compileComparison(p scopedNode, n *ast.BinaryNode, want bool)
 		pattern := "^(?:" + strings.Join(quoted, "|") + ")$"
 		return o.compare(func(s string) bool { return set[s] }, pattern, want)
 	case op == "matches":
-		pattern := c.stringLiteral(right)
-		re, err := CompileRegexp(pattern)
-		if err != nil {
-			c.errorf(right, "%v", err)
-		}
+		pattern, re := c.compilePattern(right)
 		o.alsoDecoded = o.subject.name == "path" && SeesDecodedPath(pattern)
 		return o.compare(re.MatchString, pattern, want)
 	case isLiteral:

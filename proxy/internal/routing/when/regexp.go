@@ -5,12 +5,14 @@ import (
 	"runtime"
 	"sync"
 	"weak"
+
+	"backhand/gossip/text/regex"
 )
 
 // regexps has a weak pointer to each compiled expression that is still in use, by its pattern.
 var regexps sync.Map
 
-// CompileRegexp is like [regexp.Compile], but callers with the same pattern share the result, and
+// CompileRegexp is like [regex.Compile], but callers with the same pattern share the result, and
 // must not change it. A route's pattern is needed for its checks, its condition and its captures,
 // and again after each reload.
 func CompileRegexp(pattern string) (*regexp.Regexp, error) {
@@ -19,7 +21,7 @@ func CompileRegexp(pattern string) (*regexp.Regexp, error) {
 			return re, nil
 		}
 	}
-	re, err := regexp.Compile(pattern)
+	re, err := regex.Compile(pattern)
 	if err != nil {
 		return nil, err
 	}

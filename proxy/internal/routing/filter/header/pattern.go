@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"strings"
 
+	"backhand/gossip/text/regex"
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/message/headers"
 	"backhand/proxy/internal/routing/filter"
@@ -35,7 +36,10 @@ func (e *Rule) compilePattern() (err error) {
 		if m := foreignGroup.FindStringSubmatch(e.Value); m != nil {
 			return fmt.Errorf("use {value.%s} instead of %s", m[1]+m[2], m[0])
 		}
-		e.regex, err = regexp.Compile(e.Regex)
+		e.regex, err = regex.Compile(e.Regex)
+		if errors.Is(err, regex.ErrTooLarge) {
+			return err
+		}
 		if err != nil {
 			return fmt.Errorf("%w: use RE2 syntax", err)
 		}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"unicode"
 
+	"backhand/gossip/text/regex"
 	"backhand/proxy/internal/message/urlpath"
 	"backhand/proxy/internal/routing/filter/template"
 	"backhand/proxy/internal/routing/when"
@@ -107,7 +108,7 @@ func newMatcher(parts template.Template, groups map[int]string, normalize func(s
 		m.placeholders = append(m.placeholders, p)
 	}
 	m.loose = regexp.MustCompile("(?s)^" + loose + "$")
-	m.strict, _ = regexp.Compile("^" + strict + "$") // nil if it is too large
+	m.strict, _ = regex.Compile("^" + strict + "$") // nil if it is too large
 	return m
 }
 

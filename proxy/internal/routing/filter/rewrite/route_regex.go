@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"strings"
 
+	"backhand/gossip/text/regex"
 	"backhand/proxy/internal/routing/when"
 )
 
@@ -55,6 +56,9 @@ func (r *RouteRegex) requireMatch(operand, pattern string) (*regexp.Regexp, erro
 		return nil, fmt.Errorf("it has %d bytes: the maximum is %d", len(pattern), when.MaxLength)
 	}
 	re, err := when.CompileRegexp(pattern)
+	if errors.Is(err, regex.ErrTooLarge) {
+		return nil, err
+	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: use RE2 syntax, which has no lookaround or backreferences", err)
 	}
