@@ -4,6 +4,8 @@ package agent
 
 import (
 	"context"
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -23,6 +25,18 @@ func (h *simHost) setDisks(disks func() []sampler.Disk) { h.sampler.disks.Store(
 
 func simDisk(path string, sizeGiB, freeGiB float64) sampler.Disk {
 	return sampler.Disk{Path: path, Bytes: sampler.Space{Size: uint64(sizeGiB * (1 << 30)), Free: uint64(max(freeGiB, 0) * (1 << 30))}}
+}
+
+func TestSimulatedDeniedDiskIsNamed(t *testing.T) {
+	simulate(t, 1, func(c *simCluster) {
+		h := c.startSite(siteLayout{identical: true, members: 1}).members[0]
+		h.setDisks(func() []sampler.Disk { return []sampler.Disk{{Path: "/home/a/uploads", IsDenied: true}} })
+		time.Sleep(time.Minute)
+		if got := fmt.Sprint(h.agent.View().Warnings); !strings.Contains(got, "/home/a/uploads") {
+			c.errorf("the warnings are %s", got)
+		}
+		h.wantVerdict(finding.LevelWell, "")
+	})
 }
 
 //ci:slow

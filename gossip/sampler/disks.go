@@ -3,6 +3,7 @@ package sampler
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -32,6 +33,8 @@ type DiskSampler interface {
 type Disk struct {
 	Path          string // its mount point
 	Bytes, Inodes Space
+	// IsDenied says that it is behind a directory that this process may not enter, and has no values.
+	IsDenied bool
 }
 
 // Space counts bytes or inodes. It is zero if the file system has no limit for them.
@@ -66,7 +69,7 @@ type diskMeter struct {
 // device is a file system, which may be mounted several times.
 type device struct {
 	mounts  []*procfs.MountInfo // the best name first
-	last    Disk                // zero if no mount can be reached
+	last    Disk                // zero if no mount is left
 	pending chan Disk           // not nil while a measurement runs
 }
 
@@ -87,10 +90,10 @@ func (m *diskMeter) measure(ctx context.Context, list func() ([]*procfs.MountInf
 	for _, d := range m.devices {
 		d.measure(ctx, stat)
 		switch i := slices.IndexFunc(distinct, d.sharesSpaceWith); {
-		case d.last.Bytes.Size == 0:
+		case d.last.Bytes.Size == 0 && !d.last.IsDenied:
 		case i < 0:
 			distinct = append(distinct, d)
-		case d.pool() != "" && d.last.Used() > distinct[i].last.Used():
+		case d.pool() != "" && (d.last.Used() > distinct[i].last.Used() || distinct[i].last.IsDenied):
 			distinct[i] = d
 		}
 	}
@@ -156,13 +159,18 @@ func (d *device) measure(ctx context.Context, stat statFunc) {
 	result, mounts := make(chan Disk, 1), d.mounts
 	d.pending = result
 	go func() { // a system call cannot be interrupted, so nothing waits for this goroutine
+		var denied Disk
 		for _, m := range mounts {
-			if disk, ok := stat(m); ok {
+			disk, ok := stat(m)
+			if ok {
 				result <- disk
 				return
 			}
+			if disk.IsDenied {
+				denied = cmp.Or(denied, disk)
+			}
 		}
-		result <- Disk{}
+		result <- denied
 	}()
 	select {
 	case d.last = <-result:
@@ -191,13 +199,13 @@ func (d *device) sharesSpaceWith(earlier *device) bool {
 }
 
 // statMount measures a mounted directory. It fails if the mount is gone, covered by another one, or
-// behind a directory that this process may not enter.
+// behind a directory that this process may not enter, and then sets IsDenied.
 func statMount(m *procfs.MountInfo) (_ Disk, ok bool) {
 	path := unescapeMountPoint(m.MountPoint)
 	var file unix.Stat_t
 	var fs unix.Statfs_t
-	if unix.Stat(path, &file) != nil || file.Mode&unix.S_IFMT != unix.S_IFDIR || unix.Statfs(path, &fs) != nil {
-		return Disk{}, false
+	if err := unix.Stat(path, &file); err != nil || file.Mode&unix.S_IFMT != unix.S_IFDIR || unix.Statfs(path, &fs) != nil {
+		return Disk{Path: path, IsDenied: errors.Is(err, unix.EACCES)}, false
 	}
 	isSubvolume := m.FSType == "btrfs" && uint32(fs.Type) == unix.BTRFS_SUPER_MAGIC // it has its own number
 	if !isSubvolume && !isRoot(m) && fmt.Sprint(unix.Major(file.Dev), ":", unix.Minor(file.Dev)) != m.MajorMinorVer {

@@ -31,8 +31,11 @@ func listMounts(t testing.TB, text string) func() ([]*procfs.MountInfo, error) {
 
 // statByName gives each mount a size by its source, and more use the longer its path is.
 func statByName(m *procfs.MountInfo) (Disk, bool) {
+	if strings.HasPrefix(m.MountPoint, "/denied") {
+		return Disk{Path: m.MountPoint, IsDenied: true}, false
+	}
 	size := uint64(1000 + len(m.Source))
-	return Disk{Path: m.MountPoint, Bytes: Space{Size: size, Free: size / uint64(len(m.MountPoint)+1)}}, m.MountPoint != "/denied"
+	return Disk{Path: m.MountPoint, Bytes: Space{Size: size, Free: size / uint64(len(m.MountPoint)+1)}}, true
 }
 
 func listPaths(disks []Disk) string {
@@ -75,6 +78,11 @@ func TestLocalDisksAreFoundOnce(t *testing.T) {
 2 1 0:21 / /var/log rw - zfs rpool/log rw
 3 1 0:22 / /tank rw - zfs tank rw
 `, "/tank /var/log"},
+		{"private directories", `1 0 8:1 / /denied/disk rw - ext4 a rw
+2 1 0:21 / /denied/1 rw - zfs tank/1 rw
+3 1 0:22 / /tank/public rw - zfs tank rw
+4 1 0:23 / /denied/dataset rw - zfs tank/2 rw
+`, "/denied/disk /tank/public"},
 	} {
 		disks, err := new(diskMeter).measure(t.Context(), listMounts(t, c.mounts), statByName)
 		if got := listPaths(disks); got != c.want || err != nil {
