@@ -92,6 +92,40 @@ func TestCopiesHideNoOutageFromTheOperator(t *testing.T) {
 }
 
 //ci:slow
+func TestFrontKeepsCopiesOfTheMembersCheckedPages(t *testing.T) {
+	lab.Long(t)
+	simulateSite(t, siteLayout{fronts: 1, members: 1, check: true, frontSettings: keepCopies}, func(s *simSite) {
+		front, member := s.fronts[0], s.members[0]
+		settings := member.settings
+		member.reload(settings + "check_pages = ['/a?html', '/b?html']\n")
+		for i := range 10 {
+			reader := siteVisitor{s.newClientOn(s.network.Boot(netip.AddrFrom4([4]byte{20, byte(i), 0, 1}))), front, "www.example"}
+			for _, path := range []string{"/a?html", "/b?html", "/c?html"} {
+				reader.load(path)
+			}
+			time.Sleep(5 * time.Second)
+		}
+		member.reload(settings + "check_pages = ['/a?html']\n")
+		time.Sleep(5 * time.Second)
+		reader := siteVisitor{s.newVisitor(9), front, "www.example"}
+		wantCopies := func(when string) {
+			for path, want := range map[string]bool{"/a?html": true, "/b?html": false, "/c?html": false} {
+				if _, body := reader.load(path); strings.Contains(body, "reading a copy") != want {
+					s.errorf("%s, a reader of %s gets %q; want a copy: %t", when, path, body, want)
+				}
+			}
+		}
+		member.crash()
+		time.Sleep(time.Minute)
+		wantCopies("without the member")
+		front.stop()
+		front.start()
+		time.Sleep(5 * time.Minute)
+		wantCopies("after a restart of the front")
+	})
+}
+
+//ci:slow
 func TestCopiesOfAQuietSite(t *testing.T) {
 	lab.Long(t)
 	simulateQuietSite(t, 1, cheapCheck+quietPages, func(s *notifiedSite) {

@@ -280,6 +280,7 @@ func (t *Table) mergePart(e *tableEntry, b *wire.Beat) {
 	e.mergeRouteDigests(b.Node.RouteDigests, whole)
 	e.mergeHostUse(&b.Node.Stats, whole)
 	e.mergePages(b.Node.Pages, whole)
+	e.mergeCheckedPages(b.Node.CheckedPages, whole)
 	if whole {
 		e.finishSequence()
 	}
@@ -306,6 +307,20 @@ func (e *tableEntry) mergePages(counts []node.PageCount, whole bool) {
 		e.detail.Pages, e.pagesRound = slices.Clone(counts), e.round // published nodes share the old slice
 	case whole && e.pagesRound != e.round:
 		e.detail.Pages = nil
+	}
+}
+
+// mergeCheckedPages stores the hashes of a part, and drops them after a whole beat without any.
+func (e *tableEntry) mergeCheckedPages(hashes []uint64, whole bool) {
+	switch {
+	case e.detail == nil:
+	case len(hashes) > 0:
+		e.checksRound = e.round
+		if !slices.Equal(e.detail.CheckedPages, hashes) {
+			e.detail.CheckedPages = slices.Clone(hashes) // published nodes share the old slice
+		}
+	case whole && e.checksRound != e.round:
+		e.detail.CheckedPages = nil
 	}
 }
 

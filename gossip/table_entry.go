@@ -51,6 +51,7 @@ type tableEntry struct {
 	accessRound uint32 // the last round that had access digests
 	routesRound uint32 // the last round that had route digests
 	pagesRound  uint32 // the last round that had Pages
+	checksRound uint32 // the last round that had CheckedPages
 	useRound    uint32 // the last round that had Stats.Use
 	seenParts   uint64 // bitmap of the parts received of the newest sequence
 
@@ -113,11 +114,11 @@ func (e *tableEntry) applyNodeBlock(b *wire.Beat, from netip.Addr, at time.Time)
 		access := e.detail.Access
 		routes := e.detail.RouteDigests
 		use, disk := e.detail.Stats.Use, e.detail.Stats.Disk
-		pages := e.detail.Pages
+		pages, checked := e.detail.Pages, e.detail.CheckedPages
 		stale := e.detail.Stats.Stale
 		*e.detail = *n
 		e.detail.Stats.Use, e.detail.Stats.Disk = use, disk
-		e.detail.Pages = pages
+		e.detail.Pages, e.detail.CheckedPages = pages, checked
 		e.detail.Stats.Stale = stale
 		e.detail.RouteDigests = routes
 		e.detail.Traffic = nil

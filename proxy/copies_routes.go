@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"backhand/gossip/node"
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/copies"
 	"backhand/proxy/internal/message/failure"
@@ -53,8 +54,19 @@ func (h *Proxy) findKeep(k copies.Key, before time.Duration) time.Duration {
 }
 
 // isNamedPage implements copies.Options.IsNamed.
-func (h *Proxy) isNamedPage(k copies.Key) bool {
-	return k.IsPage && slices.Contains(h.site.Load().NamedPages[k.Farm], k.Target)
+func (h *Proxy) isNamedPage(k copies.Key) (isNamed, isKnown bool) {
+	s := h.site.Load()
+	if !k.IsPage || slices.Contains(s.NamedPages[k.Farm], k.Target) {
+		return k.IsPage, true
+	}
+	hash := node.PageHash(k.Farm, k.Target)
+	for _, m := range s.farmOf(h.cfg.Snapshot(), k.Farm).Members {
+		if m.Node != nil && slices.Contains(m.Node.CheckedPages, hash) {
+			return true, true
+		}
+		isKnown = isKnown || m.Node != nil
+	}
+	return false, isKnown
 }
 
 // locateURL implements copies.Options.Locate.

@@ -37,10 +37,10 @@ func NewParser(cluster Hash) *Parser {
 }
 
 // Parse decodes one datagram into beat, reusing the memory of its Services (and their Pushed),
-// Labels, Traffic, Pages, Access, Deployment, Groups and Keys. It neither retains nor modifies b. An
-// encrypted body is authenticated with the key named in the header before it is parsed; in mode
-// [Enforce], unencrypted bodies are never parsed. Errors match one of the Err variables, and leave
-// beat undefined.
+// Labels, Traffic, Pages, CheckedPages, Access, Deployment, Groups and Keys. It neither retains nor
+// modifies b. An encrypted body is authenticated with the key named in the header before it is
+// parsed; in mode [Enforce], unencrypted bodies are never parsed. Errors match one of the Err
+// variables, and leave beat undefined.
 //
 // Parse rejects a beat with an invalid node ID, boot number, sequence or address, or with
 // inconsistent block lengths. It tolerates other invalid or unknown data; see Compatibility in the
@@ -87,6 +87,7 @@ func (p *Parser) parseBody(b []byte, key uint8, beat *Beat) error {
 	beat.Node = node.Node{
 		Traffic: beat.Node.Traffic[:0], Access: beat.Node.Access[:0], Groups: beat.Node.Groups[:0],
 		Deployment: beat.Node.Deployment[:0], RouteDigests: beat.Node.RouteDigests[:0], Pages: beat.Node.Pages[:0],
+		CheckedPages: beat.Node.CheckedPages[:0],
 	}
 	block := r.readBlock()
 	p.parseNodeBlock(&block, &beat.Node)
@@ -150,6 +151,8 @@ func (p *Parser) parseExtensions(r *reader, beat *Beat) {
 			p.parseHostUse(&block, &beat.Node)
 		case kind == extPages:
 			p.parsePages(&block, &beat.Node)
+		case kind == extCheckedPages:
+			readCheckedPages(&block, &beat.Node)
 		case kind == extPushedStats:
 			p.parsePushedStats(&block, beat.Node.Services)
 		}

@@ -210,6 +210,11 @@
 //	   series, count
 //	   the eight fields of [node.PageTally], unsigned varints
 //
+// Type 12 lists the pages that the node checks, other than "/", so that fronts may keep copies of
+// them. There are at most 80, in any one part that has room. For each:
+//
+//	8  [backhand/gossip/node.PageHash] of its farm and target
+//
 // # Note
 //
 // A note is a message from one agent to all others about something other than its own state, such

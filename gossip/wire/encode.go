@@ -73,6 +73,7 @@ func Append(dst [][]byte, n *node.Node, cluster Hash, keys *Keyring) ([][]byte, 
 	dst = appendRoutes(dst, first, n, cluster, key)
 	dst = appendHostUse(dst, first, n, cluster, key)
 	dst = appendPages(dst, first, n, cluster, key)
+	dst = appendCheckedPages(dst, first, n, cluster, key)
 	for i := first; i < len(dst); i++ {
 		dst[i][bodyAt], dst[i][bodyAt+1] = uint8(i-first+1), uint8(len(dst)-first)
 		if key != 0 {

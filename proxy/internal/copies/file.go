@@ -36,6 +36,7 @@ type savedCopy struct {
 	Sitemap   string `json:"Sitemap"`
 	Modified  string `json:"Modified"`
 	IsChanged bool   `json:"IsChanged"`
+	IsNamed   bool   `json:"IsNamed,omitempty"`
 
 	Header      [][2][]byte   `json:"Header"`
 	Length      int           `json:"Length"`
@@ -88,7 +89,7 @@ func (s *Store) listSaved() (all []savedCopy) {
 		saved := savedCopy{
 			Key: e.key.spelled(e.spelling), Local: e.local, Keep: e.keep, ForwardTo: forwardTo, Modified: e.modified, IsChanged: e.isChanged || e.waiting != nil,
 			Length: c.length, CRC: c.crc, Digest: c.digest[:], MediaType: c.mediaType, Vary: c.vary, WhyPersonal: c.whyPersonal,
-			At: c.at, Took: c.took, copy: c,
+			At: c.at, Took: c.took, IsNamed: e.wasNamed, copy: c,
 		}
 		if e.source != nil {
 			saved.Sitemap = e.source.Name()
@@ -175,6 +176,7 @@ func (s *Store) restore(saved savedCopy) {
 		e.setSource(s.sources[i])
 	}
 	e.modified, e.isChanged = saved.Modified, saved.IsChanged
+	e.wasNamed = saved.IsNamed
 	e.isCheap = c.took < maxCheapWait
 	if saved.ForwardTo != nil {
 		to, _ := saved.ForwardTo.Normalize()

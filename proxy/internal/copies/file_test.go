@@ -16,7 +16,7 @@ func TestFileOfPreviousRelease(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := NewStore(Options{
-		IsNamed: func(Key) bool { return true },
+		IsNamed: func(Key) (bool, bool) { return true, true },
 		Memory:  memory.NewBudget(0),
 		Now:     func() time.Time { return time.Date(2027, 1, 1, 0, 30, 0, 0, time.UTC) },
 		Keep:    func(_ Key, before time.Duration) time.Duration { return before },

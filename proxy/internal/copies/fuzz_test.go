@@ -93,7 +93,7 @@ func FuzzRestore(f *testing.F) {
 	f.Fuzz(func(t *testing.T, record, rest []byte) {
 		restore := func(file []byte) (*Store, error) {
 			s := NewStore(Options{
-				IsNamed: func(Key) bool { return true },
+				IsNamed: func(Key) (bool, bool) { return true, true },
 				Memory:  memory.NewBudget(0), Now: func() time.Time { return now },
 				Keep: func(_ Key, before time.Duration) time.Duration { return before },
 			})

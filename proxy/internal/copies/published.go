@@ -25,7 +25,19 @@ func (s *Store) isPublished(k Key, e *entry) bool {
 	if e != nil && (e.source != nil || (e.copy != nil && isPublic(e.copy.header))) {
 		return true
 	}
-	return k.isHome() || s.embedded[hashURL(k.Host, k.Target, k.IsPage)] > 0 || s.opt.IsNamed(k)
+	return k.isHome() || s.embedded[hashURL(k.Host, k.Target, k.IsPage)] > 0 || s.isNamed(k, e)
+}
+
+// isNamed lets a copy outlast the members that have named its page. e may be nil.
+func (s *Store) isNamed(k Key, e *entry) bool {
+	isNamed, isKnown := s.opt.IsNamed(k)
+	if e == nil || e.key != k {
+		return isNamed
+	}
+	if isKnown {
+		e.wasNamed = isNamed
+	}
+	return e.wasNamed
 }
 
 var (

@@ -29,8 +29,9 @@ type Options struct {
 	Farm  func(name string) FarmState
 	// Locate routes an anonymous request for a URL, whose scheme may be empty.
 	Locate func(u *url.URL, isPage bool) Destination
-	// IsNamed reports whether the configuration names a page.
-	IsNamed func(Key) bool
+	// IsNamed reports whether the configuration of this agent or of a member names a page. That is
+	// unknown while no member has an agent, as after a start or the loss of all.
+	IsNamed func(Key) (isNamed, isKnown bool)
 	// Keep returns the keep_copies that now applies to an entry, or 0 if it could not be fetched.
 	Keep func(k Key, before time.Duration) time.Duration
 }
@@ -87,6 +88,7 @@ type entry struct {
 	keep        time.Duration
 	usedAt      time.Time // of the last visit or copy
 	isEssential bool
+	wasNamed    bool // the last known result of Options.IsNamed
 
 	queued   *list.Element // in the queue of its priority; may be nil
 	priority priority
