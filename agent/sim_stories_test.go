@@ -179,6 +179,9 @@ func listStories() map[string]story {
 		"and the proxy is trusted again": {
 			hosts: 2, visits: []visits{readers}, change: onlyVisitors(400), lasts: 2 * time.Minute, messages: []string{"400", "has recovered"},
 		},
+		"every visitor gets 403": {
+			hosts: 2, visits: []visits{fewReaders}, change: onlyVisitors(403), lasts: 2 * time.Minute, messages: []string{"with 403", "has recovered"},
+		},
 		"a scanner gets 400": {
 			visits: []visits{fewReaders, crawler},
 			change: func(r *http.Request) int { return map[string]int{"*/*": 400}[r.Header.Get("Accept")] },

@@ -251,6 +251,8 @@ func describeErrorReason(reason string) string {
 		return "sends invalid HTTP"
 	case "refused", "late", "origin", "busy", "disbelieved":
 		return "rejects requests"
+	case "allow", "clients":
+		return "returns 403 (" + reason + ")"
 	case "queue":
 		return "has no free connection"
 	case "empty":

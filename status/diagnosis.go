@@ -158,20 +158,38 @@ func (cs *clusterStatus) followsOverload(f *farmStatus) bool {
 	return f.diagnosis.code == diagnosisOverload || (hasNoCause && f.history != nil && cs.now.Sub(f.history.overloadedAt) <= errorGap)
 }
 
+// refusalDiagnoses has the diagnoses of an outage of refused visitors, by [PageProblem.Reason].
+var refusalDiagnoses = map[string]diagnosis{
+	"400": {
+		diagnosisRefusal, "The application answers their requests with 400",
+		"read its log, and check that it accepts the site's name and trusts X-Forwarded-For from the agent",
+	},
+	"403": {
+		diagnosisRefusal, "The web server or the application answers their requests with 403",
+		"read its log, and check its rules for addresses",
+	},
+	"429": {
+		diagnosisLimit, "A rate limit on the web servers answers them with 429",
+		"check that the web server and the application read each visitor's address from X-Forwarded-For",
+	},
+	"allow": {
+		diagnosisRefusal, "A route's allow refuses visitors that were served before",
+		"run backhand errors to see their addresses, and check allow and trusted_proxies",
+	},
+	"clients": {
+		diagnosisRefusal, "They connect to a member that accepts only requests from fronts",
+		"point DNS or your proxy at a front, or set clients = true in that member's [[listen]]",
+	},
+}
+
 // diagnose returns the likely cause of a farm's problem. No host is blamed just after a fault of
 // all, because they recover at different times.
 func (cs *clusterStatus) diagnose(f *farmStatus) diagnosis {
 	p := cmp.Or(f.history, new(farmHistory))
-	if f.hasOutage() && f.pages.Reason == "400" {
-		return diagnosis{
-			diagnosisRefusal, "The application answers their requests with 400",
-			"read its log, and check that it accepts the site's name and trusts X-Forwarded-For from the agent",
-		}
-	}
-	if f.hasOutage() && f.pages.Reason == "429" {
-		return diagnosis{
-			diagnosisLimit, "A rate limit on the web servers answers them with 429",
-			"check that the web server and the application read each visitor's address from X-Forwarded-For",
+	// The agent's own requests may get 403 from a rule for its address, which has another remedy.
+	if f.hasOutage() && (f.pages.Reason != "403" || f.pages.IsRefusal) {
+		if d, ok := refusalDiagnoses[f.pages.Reason]; ok {
+			return d
 		}
 	}
 	d := cs.diagnoseNow(f)

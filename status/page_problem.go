@@ -22,6 +22,8 @@ type PageProblem struct {
 	LaterPage string `json:"later_page,omitempty"`
 	// IsOutage is set if most pages fail.
 	IsOutage bool `json:"outage,omitempty"`
+	// IsRefusal is set if the outage consists of visitors who are turned away with a 4xx.
+	IsRefusal bool `json:"refusal,omitempty"`
 	// HitsClients is set if clients' requests fail, and not only the agents' own.
 	HitsClients bool `json:"hits_clients,omitempty"`
 	// Since is when it began, or became an outage. It is zero if pages fail only sometimes.

@@ -210,7 +210,11 @@ func (f *farm) combineReports() (worst *status.PageProblem, hasExpired bool) {
 	slices.SortFunc(all, func(a, b status.PageProblem) int {
 		return cmp.Or(a.Since, f.own.Now).Compare(cmp.Or(b.Since, f.own.Now))
 	})
-	worst = new(all[max(slices.IndexFunc(all, func(p status.PageProblem) bool { return p.IsOutage }), 0)])
+	i := slices.IndexFunc(all, func(p status.PageProblem) bool { return p.IsOutage && !p.IsRefusal })
+	if i < 0 {
+		i = slices.IndexFunc(all, func(p status.PageProblem) bool { return p.IsOutage })
+	}
+	worst = new(all[max(i, 0)])
 	worst.Sites = nil
 	for _, p := range all {
 		worst.Sites, worst.LaterPage = appendSites(worst.Sites, p.Sites...), max(worst.LaterPage, p.LaterPage)

@@ -56,10 +56,11 @@ type Component struct {
 	rounds sync.WaitGroup
 
 	pages, clients, urls markTable
-	limited              markTable // see recordLimited
+	limited              markTable // see addRefusedVisit
 	usual                usualTimes
 	farms                atomic.Pointer[map[string]*farm] // replaced while mu is held
 	isHandedOver         atomic.Bool
+	refusesClients       atomic.Bool // on all listeners
 
 	mu     sync.Mutex
 	sites  map[string]string // by the host names of the configuration
@@ -72,6 +73,7 @@ type Component struct {
 type farm struct {
 	key          key
 	successes    atomic.Uint32 // since the last tick
+	hopSuccesses atomic.Uint32 // likewise, but only if the agent refuses clients
 	hasPages     atomic.Bool   // it serves more than files
 	isInDoubt    atomic.Bool   // a request has failed since the last round of checks
 	hasRefused   atomic.Bool   // likewise, a page that used to succeed has been refused, or was empty
@@ -116,6 +118,7 @@ func New(opt Options) *Component {
 			maps.Copy(f.Failing, r.Failing)
 			maps.Copy(f.Past, r.Past)
 			f.OutageSince, f.ExpiredAt = r.OutageSince, r.ExpiredAt
+			f.SelectiveAt = r.SelectiveAt
 			f.hasPages.Store(r.HasPages)
 			f.updateFilter()
 		}
@@ -234,6 +237,7 @@ func (c *Component) configure(cfg *config.Config) {
 		c.findFarm(s.Farm)
 		isUsed[s.Farm], serves[s.Farm] = true, s
 	}
+	c.refusesClients.Store(!component.AcceptsClients(cfg))
 	listed := listSites(cfg)
 	for _, s := range listed {
 		c.findFarm(s.Farm)
@@ -299,7 +303,7 @@ func (c *Component) update(ctx context.Context, name string, f *farm) []byte {
 	s, now := c.opt.Snapshot(), time.Now()
 	members := cmp.Or(s.Farm(name), noMembers)
 	isInService := members.Self != nil && !members.Self.IsDraining()
-	f.advance(now, f.successes.Swap(0))
+	f.advance(now, f.successes.Swap(0), f.hopSuccesses.Swap(0))
 	f.isSlow.Store(c.opt.IsSlow(name))
 	if !f.isRunning && now.Sub(f.endedAt) > passMemory {
 		clear(f.passed)

@@ -10,7 +10,7 @@
 //	page.go      which requests are for the same page
 //	marks.go     the memory of pages and clients
 //	record.go    when a problem begins and ends
-//	rate_limit.go when 429s are a problem
+//	refusals.go  when refused visitors are a problem
 //	checks.go    the rounds of the agent's own requests
 //	members.go   what the state of the members means for them
 //	cluster.go   the notes, and the results of other agents

@@ -33,6 +33,9 @@ var errorStatuses = func() (all [100]string) {
 // Record adds a finished request.
 func (c *Component) Record(o *proxy.Outcome) {
 	f := c.findFarm(o.Farm)
+	if f == nil && o.Reason == reasonNoClients {
+		c.recordDirectVisit(o)
+	}
 	if f == nil || o.Method == http.MethodOptions {
 		return
 	}
@@ -50,8 +53,13 @@ func (c *Component) Record(o *proxy.Outcome) {
 		c.recordFailure(f, page, o, status)
 	case o.Reason == "" && status == http.StatusTooManyRequests:
 		c.recordLimited(f, page, o)
+	case o.Reason == reasonNotAllowed:
+		c.recordForbidden(f, page, o)
 	case o.Reason == "":
-		if status == http.StatusBadRequest {
+		switch status {
+		case http.StatusForbidden:
+			c.recordForbidden(f, page, o)
+		case http.StatusBadRequest:
 			c.recordLimited(f, page, o)
 		}
 		c.recordRefusal(f, page, o)
@@ -149,6 +157,8 @@ func (c *Component) recordSuccess(f *farm, page key, o *proxy.Outcome) {
 		site := f.sites.Load().find(o.Host)
 		site.markServed(o.Start)
 		f.findSiteCounters(site).add(t)
+	} else if c.refusesClients.Load() {
+		f.hopSuccesses.Add(1)
 	}
 	// A farm of files has a home page too.
 	isFirstPage := !f.hasPages.Load() && !o.IsFile && o.Target != "/"

@@ -145,9 +145,9 @@ func TestHowLongAFailureIsRemembered(t *testing.T) {
 			now = now.Add(confirmTime)
 			f.addFailure(1, failure{Since: now, At: now, isPassing: tc.isPassing})
 		}
-		f.advance(now.Add(tc.want-time.Second), 0)
+		f.advance(now.Add(tc.want-time.Second), 0, 0)
 		before := len(f.Failing)
-		f.advance(now.Add(tc.want), 0)
+		f.advance(now.Add(tc.want), 0, 0)
 		if before != 1 || len(f.Failing) != 0 || f.ExpiredAt.IsZero() != (tc.want != expiryTime) {
 			t.Errorf("%+v: %d and then %d failures, and an expiry at %v", tc, before, len(f.Failing), f.ExpiredAt)
 		}

@@ -86,7 +86,8 @@ type record struct {
 	Past        map[key]health.Past `json:"usual,omitempty"` // of the checked pages
 	OutageSince time.Time           `json:"outage_since,omitzero"`
 	ExpiredAt   time.Time           `json:"expired_at,omitzero"`
-	HasPages    bool                `json:"has_pages,omitempty"` // farm.hasPages, only in the file
+	SelectiveAt time.Time           `json:"selective_at,omitzero"` // see advanceRefusals
+	HasPages    bool                `json:"has_pages,omitempty"`   // farm.hasPages, only in the file
 
 	isUnsaved   bool
 	servedAt    time.Time
@@ -95,7 +96,7 @@ type record struct {
 	// Decaying numbers of requests. lostVisits counts a client once until it is served again.
 	served, failed, lostVisits float64
 	lastLoss                   failure
-	limit                      rateLimit
+	refused                    refusals
 }
 
 // addFailure begins or continues the run of a page with p.
@@ -186,12 +187,12 @@ func (r *record) addRefusal(url key, status int, hasCredentials, isVisitor bool)
 }
 
 // advance adds the successes of the last tickInterval, and forgets old failures.
-func (r *record) advance(now time.Time, successes uint32) {
+func (r *record) advance(now time.Time, successes, hopSuccesses uint32) {
 	keep := math.Exp(-tickInterval.Seconds() / resultMemory.Seconds())
 	r.served = keep*r.served + float64(successes)
 	r.failed *= keep
 	r.lostVisits *= keep
-	r.limit.advance(keep, successes, now)
+	r.advanceRefusals(keep, successes+hopSuccesses, now)
 	if successes > 0 {
 		r.servedAt = now
 	}
@@ -236,10 +237,16 @@ func (r *record) listFailing(now time.Time, countsChecks bool) (all []failure) {
 // judge returns the farm's problem, or nil. countsChecks says that the agent's own requests show
 // what visitors get, and passedChecks is the number of pages that pass them.
 func (r *record) judge(now time.Time, countsChecks bool, passedChecks int) *status.PageProblem {
-	failing, limit := r.listFailing(now, countsChecks), r.judgeLimit(now)
-	if limit != nil && r.OutageSince.IsZero() {
-		return limit
+	failed, refused := r.judgeFailures(now, countsChecks, passedChecks), r.judgeRefusals(now)
+	if refused != nil && r.OutageSince.IsZero() { // clients can provoke refusals, so those hide no outage
+		return refused
 	}
+	return failed
+}
+
+// judgeFailures is the part of judge that concerns failed requests.
+func (r *record) judgeFailures(now time.Time, countsChecks bool, passedChecks int) *status.PageProblem {
+	failing := r.listFailing(now, countsChecks)
 	if len(failing) == 0 {
 		r.OutageSince = time.Time{}
 		return r.judgeShare(now)
