@@ -61,9 +61,17 @@ func undrainCommand() *cli.Command {
 				Name: "wait", Aliases: []string{"w"},
 				Usage: "wait until the node's web servers pass their health checks, and it is back in DNS",
 			},
+			&cli.BoolFlag{Name: "for-reboot", Usage: "end only a drain by 'drain --for-reboot', because the reboot was refused"},
 			waitTimeoutFlag(),
 		),
-		Action: withArgs(0, 1, func(c *cli.Context) error { return runDrainOrUndrain(c, "up: fronts can choose %s again\n") }),
+		Action: withArgs(0, 1, func(c *cli.Context) error {
+			if c.Bool("for-reboot") {
+				if err := requireRebootDrain(c); err != nil {
+					return err
+				}
+			}
+			return runDrainOrUndrain(c, "up: fronts can choose %s again\n")
+		}),
 	}
 }
 

@@ -38,6 +38,23 @@ func drainForReboot(c *cli.Context) error {
 	})
 }
 
+// requireRebootDrain keeps a script from ending an operator's drain, or that of a bad release, which
+// drainForReboot has left as it was.
+func requireRebootDrain(c *cli.Context) error {
+	if c.Args().Present() {
+		return usagef("undrain: --for-reboot takes no NODE: run it on the host itself")
+	}
+	a, err := agentClientFromFlags(c)
+	if err != nil {
+		return err
+	}
+	s, err := a.Command(c.Context, control.Command{})
+	if err == nil && !s.Rebooting {
+		return errors.New("this host is not drained for a reboot, so it stays as it is")
+	}
+	return err
+}
+
 func takeRebootTurn(c *cli.Context, a *control.Client) error {
 	s, err := awaitRebootTurn(c, a)
 	if err != nil {
