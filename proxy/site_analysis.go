@@ -11,6 +11,14 @@ import (
 // settings that do not restrict access.
 func (s *Settings) Bypasses() []route.Bypass { return s.newTable(true).Bypasses() }
 
+// DefaultFarm returns the farm of the local origin that serves the requests without a route, or "".
+func (s *Settings) DefaultFarm() string {
+	if o := s.findDefaultOrigin(); o != nil {
+		return o.Farm
+	}
+	return ""
+}
+
 // Heirs yields the indexes of each route with a farm or a response that may inherit an access rule
 // which it does not have itself, and of the route with that rule.
 func (s *Settings) Heirs() iter.Seq2[int, int] { return s.newTable(true).Heirs() }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"backhand/gossip/text/document"
 	"backhand/proxy"
 	"backhand/proxy/route"
 )
@@ -15,6 +16,8 @@ type Access struct {
 	Warnings []AccessWarning
 	// Digests is the result of [proxy.Settings.AccessDigests], or nil if compare_access is false.
 	Digests map[string]uint16
+
+	undecided document.Errors // see [Config.CheckNames]
 }
 
 // accessKeys are the settings that restrict access.
@@ -41,7 +44,7 @@ func (p *parser) checkAccess() {
 		p.adviseOnUpgrade(site)
 	}
 	p.warnRateOptions()
-	for _, b := range site.Bypasses() {
+	for _, b := range p.reportOtherNames(site.Bypasses(), site.DefaultFarm()) {
 		p.warnBypass(b)
 	}
 	for _, o := range site.Openings() {
@@ -74,17 +77,19 @@ func (p *parser) checkAccess() {
 	}
 }
 
-func (p *parser) warnBypass(b route.Bypass) {
-	s, key := p.routeTables[b.Route], b.Settings[0]
-	problem := "route." + strings.Join(b.Settings, " and route.")
+func describeBypass(b route.Bypass) string {
+	settings := "route." + strings.Join(b.Settings, " and route.")
 	switch {
 	case b.Unproven:
-		problem += " may not apply to requests like " + b.Example
+		return settings + " may not apply to requests like " + b.Example
 	case len(b.Settings) > 1:
-		problem += " do not apply to " + b.Example
-	default:
-		problem += " does not apply to " + b.Example
+		return settings + " do not apply to " + b.Example
 	}
+	return settings + " does not apply to " + b.Example
+}
+
+func (p *parser) warnBypass(b route.Bypass) {
+	s, key := p.routeTables[b.Route], b.Settings[0]
 	var cause, fix string
 	if b.By < 0 {
 		cause = "no route matches and the local origin serves it"
@@ -114,7 +119,7 @@ func (p *parser) warnBypass(b route.Bypass) {
 	if b.Inheritable {
 		warn = p.warnAccess
 	}
-	warn(s.LineOf(key), problem+", because "+cause, fix)
+	warn(s.LineOf(key), describeBypass(b)+", because "+cause, fix)
 }
 
 func (p *parser) warnOpening(o route.Opening) {

@@ -41,7 +41,7 @@ func TestWarningsAboutDestinations(t *testing.T) {
 
 		{admin + "path = '/shop', to = 'http://shop/'", shop + "forward_down = 'web'", ""},
 		{wholeSite + "path = '/shop', farm = 'shop'" + officeOnly, shop + "forward_down = 'web'", ""},
-		{"host = 'a.test', farm = 'web'" + officeOnly + " | path = '/', farm = 'shop'", shop + "forward_down = 'web'", "for another host or port"},
+		{"host = 'a.test', farm = 'web'" + officeOnly + " | path = '/', farm = 'shop'", shop + "forward_down = 'web'", "has no host"},
 
 		{admin + reports + "path = '/r', to = 'http://web/admin/reports/'", shopServer, ""},
 		{admin + reports + captures, shopServer, ""},
@@ -55,9 +55,9 @@ func TestWarningsAboutDestinations(t *testing.T) {
 		{intranet + "host = 'b.test', farm = 'web'", "", "GET http://b.test/intern/, because"},
 		{intranet + "host = 'b.test', farm = 'web'", "", "add a route with the same rule for that URL"},
 		{intranet + "host = '*.test', to = 'http://web/public/'", "", ""},
-		{intranet + "path = '/', to = 'http://web/intern/public/'", "", "for another host or port"},
+		{intranet + "path = '/', to = 'http://web/intern/public/'", "", "has no host"},
 		{"host = 'a.test', to = 'http://web/a/' | host = 'a.test', path = '/admin'" + officeOnly + " | path = '/', to = 'http://web/b/'", "", ""},
-		{"host = 'a.test', path = '/admin'" + officeOnly + " | path = '/', to = 'http://web/b/'", "", "for another host or port"},
+		{"host = 'a.test', path = '/admin'" + officeOnly + " | path = '/', to = 'http://web/b/'", "", "has no host"},
 		{intranet + "host = 'b.test', path = '/x', to = 'http://web/'", "", "GET http://b.test/x/intern/,"},
 		{intranet + "host = 'b.test', farm = 'web' | host = 'b.test', path = '/intern', answer = 404", "", ""},
 		{intranet + "host = 'b.test', farm = 'web' | host = 'b.test', path = '/intern', answer = 403", "", ""},

@@ -48,7 +48,7 @@ func TestAccessWarnings(t *testing.T) {
 		{"path = '/api', answer = 404 | path = '/api/v1', farm = 'web'", "", ""},
 		{site + " | files = '*.sql'" + office + " | path = '/a', allow = '10.0.0.0/8'", "", ""},
 		{site + " | host = 'a.test', path = '/admin'" + office, "", "f:4: route.allow does not apply to GET " +
-			"http://other.example/admin, because the route in line 3 serves the same farm"},
+			"http://other.example/admin, because the route in line 3 has no host"},
 		{site + ", inherit = false | host = 'a.test', path = '/admin'" + office, "", ""},
 		{site + " | host = 'a.test', rate = '1/s'" + office, "", "route.allow and route.rate do not apply to GET http://other.example/,"},
 		{"host = 'a.test'" + office + ` | when = 'cookie("canary") == "s3cret"', farm = 'web'`, "", "GET http://other.example/ with a matching cookie canary,"},

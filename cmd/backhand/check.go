@@ -56,6 +56,9 @@ func runCheck(c *cli.Context) error {
 		purpose = config.ForAnnounce()
 	}
 	cfg, err := config.Load(result.File, candidacy.Builtin(), purpose, config.WithAdvice())
+	if err == nil {
+		err = cfg.CheckNames()
+	}
 	if list, ok := errors.AsType[*document.Errors](err); ok && c.Bool("json") {
 		for _, m := range *list {
 			result.Errors = append(result.Errors, m.String())

@@ -44,7 +44,7 @@ func TestReloadAndExplainWithIncludedFiles(t *testing.T) {
 
 	// If one included file is invalid, the reload must not apply the changes in the other files
 	// either.
-	write("b.toml", "[[route]]\npath = '/b'\nfarm = 'jobs'\n[[route]]\nhost = 'b.test'\npath = '/b'\ndeny = '192.0.2.1'")
+	write("b.toml", "[[route]]\npath = '/b'\nfarm = 'jobs'\n[[route]]\nhost = 'b.test'\npath = '/b'\nrate = '1/s'")
 	write("c.toml", "\n\n[[route]\n")
 	expect(exitUsage, "c.toml:3: invalid TOML", "reload")
 	expect(exitOK, sources, "explain", "/b")
@@ -56,6 +56,6 @@ func TestReloadAndExplainWithIncludedFiles(t *testing.T) {
 	if err := os.Remove(filepath.Join(dir, "c.toml")); err != nil {
 		t.Fatal(err)
 	}
-	expect(exitOK, "b.toml:7: route.deny does not apply", "reload")
+	expect(exitOK, "b.toml:7: route.rate does not apply", "reload")
 	expect(exitOK, "because the route in a.toml:1 serves the same farm", "check")
 }

@@ -22,6 +22,9 @@ type Bypass struct {
 	// OtherFarm reports that the route has a farm of its own, and that Destination is the same path on
 	// another farm.
 	OtherFarm bool
+	// OtherName reports that the example has a host which no route lists, and that the rules would
+	// stop it if such a host were known to be no site.
+	OtherName bool
 }
 
 // Opening describes requests that escape a header rule, or that an exemption for files admits

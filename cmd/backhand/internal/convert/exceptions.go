@@ -51,8 +51,17 @@ func (c *converter) declareExceptions() error {
 		}
 		changed = false
 		for _, b := range bypasses {
-			if !mustWarn[b.By] {
+			// The route without host is the source's default server. 'backhand check' demands a decision.
+			if !mustWarn[b.By] || (b.OtherName && b.By >= 0) {
 				changed = declare(b.By, b.Route) || changed
+			}
+		}
+		for _, b := range bypasses { // that decision also ends the route's other warnings
+			if b.By >= 0 && c.parsed.Route[b.By].NoInherit && !b.OtherName && !isAsInSource(b, routes) {
+				for _, d := range routes[b.Route].sources {
+					d.addNote(Approximated, "its access rules do not apply to "+b.Example+
+						": check that this request does not reach the same pages")
+				}
 			}
 		}
 	}

@@ -25,6 +25,7 @@ func TestResultWarnsOnlyOfNewBypasses(t *testing.T) {
 		{nginxServerBlock(php + "location /admin { auth_basic x; auth_basic_user_file /u; }"), false},
 		{acme + nginxServerBlock(php+`location ~ /\.ht { deny all; }`), false},
 		{nginxServerBlock("listen 81; root /a;") + nginxServerBlock("root /w; auth_basic x; auth_basic_user_file /u;"), true},
+		{nginxServerBlock("root /a;") + nginxServerBlock("server_name s.test; root /w; auth_basic x; auth_basic_user_file /u;"), false},
 	} {
 		r, err := convertText("f", tc.text)
 		if err != nil {
@@ -37,6 +38,34 @@ func TestResultWarnsOnlyOfNewBypasses(t *testing.T) {
 		}
 		if got := strings.Join(cfg.Warnings, "\n"); (got != "") != tc.warns {
 			t.Errorf("got the warnings %q for\n%s", got, r.TOML)
+		}
+	}
+}
+
+func TestDefaultServerHidesNoNewBypass(t *testing.T) {
+	const guarded = "root /w; auth_basic x; auth_basic_user_file /u;"
+	r, err := convertText("f", nginxServerBlock("root /a;")+nginxServerBlock("server_name s.test; "+guarded)+
+		nginxServerBlock("listen 81; "+guarded))
+	if err != nil || !strings.Contains(r.TOML, "its access rules do not apply to GET http://") {
+		t.Errorf("got %v and no remark in %+v", err, r)
+	}
+}
+
+func TestResultsSayWhatOtherNamesGet(t *testing.T) {
+	for seed := range uint64(*seeds) {
+		g := newGenerator(seed)
+		for _, text := range []string{g.nginx(), g.apache(), g.haproxy()} {
+			r, err := convertText("f", text)
+			if err != nil {
+				t.Fatal(err)
+			}
+			cfg, err := config.Parse("", []byte(r.TOML), validationEnv, candidacy.Builtin(), config.Lenient())
+			if err == nil {
+				err = cfg.CheckNames()
+			}
+			if err != nil {
+				t.Errorf("seed %d: %v in\n%s", seed, err, r.TOML)
+			}
 		}
 	}
 }

@@ -285,6 +285,7 @@ func (a *accessAudit) runQuery(pr bypassQuery) {
 	if req, result := a.findRequest(pr); result != when.Impossible {
 		req = a.withoutInventedPath(req, pr.protected, pr.servedBy)
 		b.Example, b.Unproven = describeRequest(req, pr.listener), result == when.Unknown
+		b.OtherName = !b.Unproven && b.Inheritable && a.passesByOtherName(req, pr.listener, pr.protected, pr.kind, "")
 		a.record(b)
 	}
 }
@@ -306,6 +307,7 @@ func (a *accessAudit) record(b route.Bypass) {
 		a.found = append(a.found, b)
 	} else {
 		a.found[i].Settings = append(a.found[i].Settings, b.Settings...)
+		a.found[i].OtherName = a.found[i].OtherName || b.OtherName
 	}
 }
 
@@ -337,7 +339,7 @@ func (a *accessAudit) findRequest(pr bypassQuery) (req *when.Request, result whe
 			goals = append(goals, goal)
 			continue
 		}
-		if !a.isStoppedAtDestination(req, pr.listener, ls, pr.protected.rules[pr.kind], "") {
+		if !a.table.isStoppedAtDestination(req, pr.listener, ls, pr.protected.rules[pr.kind], "") {
 			return req, when.Found
 		}
 		if hasAlias {

@@ -32,6 +32,7 @@ func (a *accessAudit) searchDestination(q destinationQuery) {
 		b.Example = describeRequest(open, q.listener)
 		b.Unproven = result == when.Unknown
 		b.OtherFarm = q.hasOwnFarm
+		b.OtherName = !b.Unproven && a.passesByOtherName(open, q.listener, q.guard.route, q.guard.kind, q.entrance.farm)
 		b.Destination = fmt.Sprintf("%s on farm %q", d.path, q.entrance.farm)
 		if q.entrance.isFallback {
 			b.Destination = fmt.Sprintf("%s on the fallback farm %q", d.path, q.entrance.farm)
@@ -187,7 +188,7 @@ func (a *accessAudit) confirmRequestIsOpen(q destinationQuery, req *when.Request
 	if avoid := a.avoidPlainHTTP(req, q.listener, matches); avoid != nil {
 		return avoid, false
 	}
-	if a.isStoppedAtDestination(req, q.listener, matches, q.guard.rule(), q.entrance.farm) {
+	if a.table.isStoppedAtDestination(req, q.listener, matches, q.guard.rule(), q.entrance.farm) {
 		return never, false
 	}
 	return nil, true
@@ -195,15 +196,15 @@ func (a *accessAudit) confirmRequestIsOpen(q destinationQuery, req *when.Request
 
 // isStoppedAtDestination reports whether the rules of a request's destination include rule or
 // refuse all clients. farm is the farm of the request's route, or a fallback.
-func (a *accessAudit) isStoppedAtDestination(req *when.Request, l Listener, matches Matches, rule *filter.Rule, farm string) bool {
+func (t *Table) isStoppedAtDestination(req *when.Request, l Listener, matches Matches, rule *filter.Rule, farm string) bool {
 	routing, access := matches.Split()
-	own := cmp.Or(routing.Terminal(), a.table.originRoute)
+	own := cmp.Or(routing.Terminal(), t.originRoute)
 	if own == nil || own.Farm == "" {
 		return false
 	}
 	d, ok := own.destinationOf(req.Host, req.Path, "")
 	search, target := routeSearch{port: l.Port, host: req.Host, req: withQueryOf(req, own, d)}, urlpath.Parse(d.path)
-	request := Arrival{a.table, search, routing, access, target, d.query, true}
+	request := Arrival{t, search, routing, access, target, d.query, true}
 	rules, err := request.AppendRules(nil)
 	stops := func(r *filter.Rule) bool { return r == rule || r.Has(filter.FixedResponse) || needsTLS(r, req, l) }
 	return !ok || err != nil || slices.ContainsFunc(rules, stops) ||

@@ -7,12 +7,14 @@ import (
 
 	"backhand/proxy/internal/message/failure"
 	"backhand/proxy/internal/routing/filter"
+	"backhand/proxy/internal/routing/when"
 )
 
 // Most applications serve their pages under any host, so a rule for a site's name would be useless if
 // a route without a host led to the same farm. Requests for an IP address therefore get the rules of
 // the farm's guarded names. An unlisted name may be a public site of the same application, so it gets
-// them only if the routes are known to list every real name.
+// them only if the routes are known to list every real name. Otherwise the audit reports it, and the
+// operator has to decide.
 
 // maxGuardedNames bounds the work for one request. A farm with more refuses other names altogether.
 const maxGuardedNames = 64
@@ -85,6 +87,19 @@ func (a Arrival) appendRulesOfNames(rules []*filter.Rule, farm string) (_ []*fil
 		rules, err = a.appendRulesOfHost(rules, farm)
 	}
 	return rules, err
+}
+
+// passesByOtherName reports whether a request that gets around a rule of p would be stopped if the
+// routes were known to list every name. A rate limit keeps nobody out. farm is as in
+// isStoppedAtDestination.
+func (a *accessAudit) passesByOtherName(req *when.Request, l Listener, p *Route, k auditKind, farm string) bool {
+	rule := p.rules[k]
+	if len(p.Host) == 0 || !p.listensOn(l.Port) || rule.Has(filter.CountsRequests) {
+		return false
+	}
+	closed := *a.table
+	closed.ListsAllNames = true
+	return closed.isStoppedAtDestination(req, l, a.route(req, l), rule, farm)
 }
 
 // exampleOtherHosts returns hosts with which a client may reach the routes without a host: some names
