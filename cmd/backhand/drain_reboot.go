@@ -38,8 +38,8 @@ func drainForReboot(c *cli.Context) error {
 	})
 }
 
-// requireRebootDrain keeps a script from ending an operator's drain, or that of a bad release, which
-// drainForReboot has left as it was.
+// requireRebootDrain keeps a script from ending an operator's drain, or that of a bad release,
+// which drainForReboot has left as it was.
 func requireRebootDrain(c *cli.Context) error {
 	if c.Args().Present() {
 		return usagef("undrain: --for-reboot takes no NODE: run it on the host itself")

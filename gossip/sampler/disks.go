@@ -33,7 +33,7 @@ type DiskSampler interface {
 type Disk struct {
 	Path          string // its mount point
 	Bytes, Inodes Space
-	// IsDenied says that it is behind a directory that this process may not enter, and has no values.
+	// IsDenied says that it has no values, because this process may not enter a directory above.
 	IsDenied bool
 }
 

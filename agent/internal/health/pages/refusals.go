@@ -31,7 +31,7 @@ const (
 	limitedInterval = 5 * time.Second
 	// The problem ends at once after so many pages in a row.
 	minRecoveryPages = 8
-	// selectiveTime is how long a farm must serve without refusing a stranger to count as public again.
+	// A farm is public again once it has served for selectiveTime without refusing a stranger.
 	selectiveTime = 24 * time.Hour
 )
 

@@ -51,7 +51,7 @@ func (c *converter) declareExceptions() error {
 		}
 		changed = false
 		for _, b := range bypasses {
-			// The route without host is the source's default server. 'backhand check' demands a decision.
+			// A route without host is the source's default server, and check demands a decision.
 			if !mustWarn[b.By] || (b.OtherName && b.By >= 0) {
 				changed = declare(b.By, b.Route) || changed
 			}

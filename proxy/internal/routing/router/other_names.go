@@ -13,8 +13,8 @@ import (
 // Most applications serve their pages under any host, so a rule for a site's name would be useless if
 // a route without a host led to the same farm. Requests for an IP address therefore get the rules of
 // the farm's guarded names. An unlisted name may be a public site of the same application, so it gets
-// them only if the routes are known to list every real name. Otherwise the audit reports it, and the
-// operator has to decide.
+// them only if the routes are known to list every real name. Otherwise the audit reports it, and
+// the operator has to decide.
 
 // maxGuardedNames bounds the work for one request. A farm with more refuses other names altogether.
 const maxGuardedNames = 64
