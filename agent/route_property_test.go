@@ -181,7 +181,15 @@ func newRouteTester(t *testing.T) *routeTester {
 	if err != nil {
 		t.Fatal(err)
 	}
-	reload := func() (*config.Config, error) { return rt.parse(config.Lenient()) }
+	// An agent may start with a file that fails CheckNames, so its requests need testing too. A
+	// reload accepts such a file if it seems unchanged.
+	reload := func() (*config.Config, error) {
+		next, err := rt.parse(config.Lenient())
+		if err == nil {
+			next.Hash = cfg.Hash
+		}
+		return next, err
+	}
 	rt.Agent, err = New(cfg, Options{Log: slog.New(slog.DiscardHandler), Load: reload})
 	if err != nil {
 		t.Fatal(err)

@@ -5,6 +5,7 @@ package agent
 import (
 	"net/http"
 	"testing"
+	"time"
 )
 
 func TestOnlyAReloadRefusesUndecidedNames(t *testing.T) {
@@ -17,6 +18,7 @@ func TestOnlyAReloadRefusesUndecidedNames(t *testing.T) {
 
 		h.stop()
 		h.start()
+		time.Sleep(5 * time.Second)
 		h.wantFinding("access", "has no host")
 		h.reload(h.settings) // as after the renewal of a certificate
 		if status, _ := visitor.get(h, "/"); status != http.StatusOK {
