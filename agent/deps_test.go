@@ -40,6 +40,7 @@ var allowedImports = map[string]string{
 	"gossip/sampler":       "gossip/node",
 	"gossip/text/document": "gossip/text/human gossip/text/spelling",
 	"gossip/text/human":    "",
+	"gossip/text/regex":    "",
 	"gossip/text/spelling": "",
 	"gossip/text/tabular":  "gossip/text/human",
 	"gossip/wire":          "gossip/node",
