@@ -3,6 +3,7 @@ package setup
 import (
 	"cmp"
 	"fmt"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -39,13 +40,16 @@ type apacheScan struct {
 	modules          map[string]string // paths by name
 	main             apacheScope
 	hosts            []*apacheScope
-	listenFile       int // -1 if the server does not listen at the origin
+	listenFile       int      // -1 if the server does not listen at the origin
+	includes         []string // the patterns in the main file
+	serverRoot       string
 	proxies          bool
 	unsetsHost       bool
 	linesWithAScheme []apacheLine
 }
 
-func passVisitorInApache(files []configFile, o localOrigin) error {
+func passVisitorInApache(all *configFiles, o localOrigin) error {
+	files := *all
 	s := scanApacheOrigin(files, o)
 	if s.listenFile < 0 {
 		return nil
@@ -71,14 +75,35 @@ func passVisitorInApache(files []configFile, o localOrigin) error {
 		text := strings.TrimRight(*line, " \t\r\n")
 		*line = text + ` "expr=!(` + isAgent + `)"` + (*line)[len(text):]
 	}
-	if added := s.listMissingLines(o, isAgent); len(added) > 0 {
-		s.lines[s.listenFile] = append(s.lines[s.listenFile], "\n# Take the visitor's address, scheme and host name from backhand.\n"+
-			strings.Join(added, "\n")+"\n")
-	}
 	for i, f := range files {
 		*f.text = strings.Join(s.lines[i], "")
 	}
+	if added := s.listMissingLines(o, isAgent); len(added) > 0 {
+		text := all.open(s.chooseFile(files))
+		*text = appendParagraph(*text, append([]string{"# Take the visitor's address, scheme and host name from backhand."}, added...))
+	}
 	return nil
+}
+
+// chooseFile returns the file for the main server's lines: a drop-in where Debian or Red Hat keep
+// such settings, or else the file that has the origin's port.
+func (s *apacheScan) chooseFile(files configFiles) string {
+	for _, pattern := range s.includes {
+		if s.serverRoot != "" && !filepath.IsAbs(pattern) {
+			pattern = filepath.Join(s.serverRoot, pattern)
+		}
+		file := files.findDropIn(pattern)
+		dir := filepath.Dir(file)
+		if _, err := os.Stat(dir); err == nil && slices.Contains([]string{"conf-enabled", "conf.d"}, filepath.Base(dir)) {
+			return file
+		}
+	}
+	return files[s.listenFile].names[0]
+}
+
+// isApacheHostAt reports whether the addresses of a <VirtualHost> may include the origin.
+func isApacheHostAt(addresses []string, o localOrigin) bool {
+	return slices.ContainsFunc(addresses, func(a string) bool { return o.isAt(a) || (!endsInPort.MatchString(a) && o.isAt(a+":*")) })
 }
 
 func scanApacheOrigin(files []configFile, o localOrigin) *apacheScan {
@@ -93,7 +118,7 @@ func scanApacheOrigin(files []configFile, o localOrigin) *apacheScan {
 			case len(args) == 0, scope == nil:
 			case directive == "<virtualhost":
 				scope = nil
-				if slices.ContainsFunc(args, func(a string) bool { return o.isAt(a) || (!endsInPort.MatchString(a) && o.isAt(a+":*")) }) {
+				if isApacheHostAt(args, o) {
 					scope = new(apacheScope)
 					s.hosts = append(s.hosts, scope)
 				}
@@ -112,9 +137,13 @@ func (s *apacheScan) scanLine(scope *apacheScope, at apacheLine, directive strin
 		s.modules[strings.TrimSuffix(args[0], "_module")] = args[len(args)-1]
 	case directive == "listen" && o.isAt(args[0]) && s.listenFile < 0:
 		s.listenFile = at.file
+	case directive == "serverroot":
+		s.serverRoot = args[0]
+	case strings.HasPrefix(directive, "include") && at.file == 0 && scope == &s.main:
+		s.includes = append(s.includes, args[0])
 	case directive == "remoteipheader":
 		scope.header, scope.last = args[0], at
-	case directive == "remoteipinternalproxy", directive == "remoteiptrustedproxy":
+	case strings.HasPrefix(directive, "remoteipinternalproxy"), strings.HasPrefix(directive, "remoteiptrustedproxy"): // or their lists
 		scope.proxies, scope.last = append(scope.proxies, args...), at
 	case directive == "requestheader" && len(args) > 1 && strings.EqualFold(args[0]+" "+args[1], "unset X-Forwarded-Host"),
 		directive == "proxyaddheaders" && strings.EqualFold(args[0], "off"):
@@ -146,7 +175,7 @@ func (s *apacheScan) listMissingLines(o localOrigin, isAgent string) (lines []st
 	}
 	// Without a list of proxies, mod_remoteip trusts everybody.
 	if s.modules["remoteip"] == "" || !s.holdsEverywhere(func(h *apacheScope) bool { return h.header != "" }) {
-		add("remoteip", "RemoteIPHeader "+forwardedFor, "RemoteIPInternalProxy "+strings.Join(o.agentAddresses(), " "))
+		add("remoteip", "RemoteIPHeader "+forwardedFor, "RemoteIPInternalProxy "+strings.Join(o.missingFrom(nil), " "))
 	} else if missing := o.missingFrom(s.main.proxies); len(s.main.proxies) > 0 && len(missing) > 0 {
 		add("remoteip", "RemoteIPInternalProxy "+strings.Join(missing, " "))
 	}

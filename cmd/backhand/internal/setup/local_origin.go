@@ -22,6 +22,10 @@ type localOrigin struct {
 	socket string // the path of a Unix socket, or ""
 	port   uint16
 	addrs  []netip.Addr // two for localhost
+
+	// proxies has the addresses of this host that the agent trusts. It appends them to
+	// X-Forwarded-For, so the web server must skip them, or their visitors would count as local.
+	proxies []netip.Addr
 }
 
 // unixPeer is how nginx names the address of a client on a Unix socket.
@@ -80,9 +84,16 @@ func (o localOrigin) isAt(address string) bool {
 	return isOnPort && (err != nil || addr.IsUnspecified() || slices.Contains(o.addrs, addr))
 }
 
-// missingFrom returns the agent's addresses that a web server's list of proxies lacks.
+// missingFrom returns the addresses of the agent and of o.proxies that a web server's list of
+// proxies lacks.
 func (o localOrigin) missingFrom(proxies []string) []string {
-	return slices.DeleteFunc(o.agentAddresses(), func(agent string) bool {
+	needed := o.agentAddresses()
+	for _, p := range o.proxies {
+		if !slices.Contains(needed, p.String()) {
+			needed = append(needed, p.String())
+		}
+	}
+	return slices.DeleteFunc(needed, func(agent string) bool {
 		addr, _ := netip.ParseAddr(agent)
 		return slices.ContainsFunc(proxies, func(proxy string) bool {
 			network, _ := parseNetwork(proxy)
@@ -131,10 +142,13 @@ func (o localOrigin) findListener() (pid int) {
 	return pid
 }
 
+// otherLoopback is an address that neither a web server nor its rules name.
+var otherLoopback = netip.AddrFrom4([4]byte{127, 254, 254, 254})
+
 // isOnAllAddresses reports whether the origin's port is bound to the wildcard address. Only then does
 // it answer at an arbitrary loopback address.
 func (o localOrigin) isOnAllAddresses() bool {
-	conn, err := net.DialTimeout("tcp", "127.254.254.254:"+strconv.Itoa(int(o.port)), time.Second)
+	conn, err := net.DialTimeout("tcp", netip.AddrPortFrom(otherLoopback, o.port).String(), time.Second)
 	if err == nil {
 		conn.Close()
 	}

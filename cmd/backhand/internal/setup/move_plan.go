@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"net/url"
 	"os"
 	"os/user"
 	"path/filepath"
@@ -21,7 +22,8 @@ type webServerMove struct {
 	current endpoint // the web server's addresses before the move
 	to      ports
 	certbot *certbot
-	probes  []siteProbe // the first is for the default site
+	probes  []siteProbe     // the first is for the default site
+	trials  []*visitorTrial // one for each port
 
 	// Certificates holds the contents of the agent's certificate files, by path.
 	Certificates     map[string]string
@@ -67,6 +69,7 @@ func planMove(ctx context.Context, program string, port uint16, configDir string
 	if len(m.certbot.lineages) > 0 {
 		certbotEdits = append(certbotEdits, m.certbot.settingsEdit(m.to))
 	}
+	m.planTrials()
 	if err := m.rewriteConfiguration(); err != nil {
 		return nil, err
 	}
@@ -77,6 +80,20 @@ func planMove(ctx context.Context, program string, port uint16, configDir string
 		}
 	}
 	return m, m.recordResponses(ctx, sites)
+}
+
+// planTrials compares what a visitor gets from the public ports with what the agent will get for it.
+func (m *webServerMove) planTrials() {
+	to := m.NewEndpoint()
+	for _, port := range m.publicPorts() {
+		scheme, before, after := "http", m.current.HTTP, to.HTTP
+		if port == 443 {
+			scheme, before, after = "https", m.current.HTTPS, to.HTTPS
+		}
+		t := m.newTrial(&url.URL{Scheme: scheme, Host: after}, loopbackOrigin(port), audience{onlyHTTP: m.to.https != 0})
+		t.movedFrom, t.visitor = &url.URL{Scheme: scheme, Host: before}, t.sources[0]
+		m.trials = append(m.trials, t)
+	}
 }
 
 // rewriteConfiguration completes m.edits, and drops the files that do not change.

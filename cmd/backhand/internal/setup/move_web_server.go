@@ -31,6 +31,9 @@ func (m *webServerMove) Run(ctx context.Context, w io.Writer, file string, confi
 		return fmt.Errorf("back up the configuration of %s: %w; nothing was moved", m.serverName, err)
 	}
 	fmt.Fprintf(w, "Backed up the configuration of %s to %s.\n", m.serverName, backupDir)
+	for _, t := range m.trials {
+		t.record(ctx)
+	}
 	err = m.runSteps(ctx, w, file, config)
 	if err == nil {
 		return nil
@@ -68,6 +71,7 @@ func (m *webServerMove) runSteps(ctx context.Context, w io.Writer, file string, 
 		{fmt.Sprintf("make %s also listen on loopback", m.serverName), []action{
 			func() error { return m.applyStage(ctx, stageBothPorts) },
 			expect(m.probes, m.NewEndpoint()),
+			func() error { return m.runTrials(ctx, w) },
 		}},
 		{"start the agent", []action{
 			func() error { return replaceFile(file, trialConfig.TOML()) },
@@ -90,6 +94,22 @@ func (m *webServerMove) runSteps(ctx context.Context, w io.Writer, file string, 
 		}
 	}
 	return nil
+}
+
+func (m *webServerMove) runTrials(ctx context.Context, w io.Writer) error {
+	var sum trialResult
+	for _, t := range m.trials {
+		result := t.run(ctx)
+		if len(result.faults) > 0 {
+			return fmt.Errorf("%s fails the trial behind the agent:%s", m.serverName, result.describeFaults())
+		}
+		sum.tried += result.tried
+		sum.total += result.total
+	}
+	if ctx.Err() == nil {
+		fmt.Fprintln(w, "  ", sum.describePass())
+	}
+	return ctx.Err()
 }
 
 // temporaryEndpoint returns two free loopback addresses.

@@ -2,6 +2,7 @@ package setup
 
 import (
 	"fmt"
+	"maps"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -15,6 +16,7 @@ import (
 
 const nginxAdvice = `set_real_ip_from 127.0.0.1;
 real_ip_header X-Forwarded-For;
+real_ip_recursive on;
 and use $http_x_forwarded_proto in place of $scheme`
 
 // nginxConnectionVariable matches the variables from which applications build URLs.
@@ -28,115 +30,95 @@ var nginxMaps = []struct{ variable, text string }{
 	{"$public_port", "map $agent_scheme $public_port { default $server_port; http 80; https 443; }"},
 }
 
-// nginxTree is a configuration whose includes can be followed, and the edits to its files.
-type nginxTree struct {
-	files  []configFile
-	parsed [][]*webconf.Directive
-	edits  []map[int]textEdit // by their offset, because a file can be included twice
+// packagedSnippets are the files of nginx's packages that pass on the scheme and port. An edit would
+// make the package manager hold back updates, and nginx cannot override a header that they set. So
+// the sites get edited copies, whose names end in copySuffix.
+var packagedSnippets = []string{"proxy_params", "fastcgi_params", "fastcgi.conf", "fastcgi-php.conf", "scgi_params", "uwsgi_params"}
+
+const copySuffix = ".backhand"
+
+// nginxEdit changes one http block.
+type nginxEdit struct {
+	*nginxTree
+	origin  localOrigin
+	http    nginxNode
+	servers []nginxNode     // those at the origin
+	targets map[string]bool // the variables from which the address of the next connection is built
+	copies  map[string]int  // the source of each copy, by its path
+	users   map[int]bool    // the files that get one of the public variables
 }
 
-// nginxNode is a directive in one of the files.
-type nginxNode struct {
-	*webconf.Directive
-	file int
-}
-
-func passVisitorInNginx(files []configFile, o localOrigin) error {
-	t := &nginxTree{files: files}
-	for _, f := range files {
-		directives, err := webconf.ParseNginx(*f.text)
-		if err != nil {
-			return fmt.Errorf("%s: %w", f.names[0], err)
-		}
-		t.parsed, t.edits = append(t.parsed, directives), append(t.edits, map[int]textEdit{})
+func passVisitorInNginx(files *configFiles, o localOrigin) error {
+	t, err := parseNginxTree(*files)
+	if err != nil {
+		return err
 	}
-	for _, http := range named(t.expand(0, t.parsed[0], 0), "http") {
-		isOrigin := false
-		for _, server := range named(t.children(http), "server") {
-			listens := named(t.children(server), "listen")
-			if (len(listens) == 0 && o.port == 80) || slices.ContainsFunc(listens, func(d nginxNode) bool { return o.isAt(firstArg(d)) }) {
-				isOrigin = true
-				if err := t.trustAgent(http, server, o); err != nil {
-					return err
-				}
-			}
-		}
-		if isOrigin && t.replaceVariables(http, 0) {
-			t.defineVariables(http, o)
+	blocks := t.httpBlocks() // nginx allows only one
+	if len(blocks) == 0 {
+		return nil
+	}
+	e := &nginxEdit{nginxTree: t, origin: o, http: blocks[0], copies: map[string]int{}, users: map[int]bool{}}
+	e.servers = t.serversAt(e.http, o)
+	for _, server := range e.servers {
+		if err := e.trustAgent(server); err != nil {
+			return err
 		}
 	}
-	for i, f := range files {
-		var edits []textEdit
-		for _, e := range t.edits[i] {
-			edits = append(edits, e)
+	e.findTargets()
+	var missingMaps []string
+	if len(e.servers) > 0 && e.replaceVariables(e.http.file, e.http.Children, 0) {
+		missingMaps = e.completeMaps()
+	}
+	for _, path := range slices.Sorted(maps.Keys(e.copies)) {
+		if text := files.open(path); *text == "" {
+			*text = "# A copy by 'backhand setup', with the visitor's scheme and port.\n" + e.editedText(e.copies[path])
 		}
-		*f.text = applyEdits(*f.text, edits)
+	}
+	for _, source := range e.copies {
+		clear(e.edits[source])
+		delete(e.users, source)
+	}
+	// Maps in a file of their own stay defined when any other file is restored.
+	dropIn := e.findDropIn()
+	if dropIn == "" && len(missingMaps) > 0 {
+		delete(e.users, e.http.file)
+		if len(e.users) > 0 {
+			return fmt.Errorf(`%s: the http block loads no directory for a new file: end it with "include conf.d/*.conf;"`, e.locate(e.http))
+		}
+		e.appendTo(e.http, missingMaps...)
+	}
+	for i, f := range t.files {
+		*f.text = e.editedText(i)
+	}
+	if dropIn != "" && len(missingMaps) > 0 {
+		text := files.open(dropIn)
+		*text = appendParagraph(*text, missingMaps)
 	}
 	return nil
 }
 
-// expand returns the directives of a file, with those of the included files in place of each include.
-func (t *nginxTree) expand(file int, directives []*webconf.Directive, depth int) (all []nginxNode) {
-	for _, d := range directives {
-		n := nginxNode{d, file}
-		if d.Name() != "include" || depth == webconf.MaxDepth {
-			all = append(all, n)
-			continue
-		}
-		pattern := firstArg(n)
-		if !filepath.IsAbs(pattern) {
-			pattern = filepath.Join(filepath.Dir(t.files[0].names[0]), pattern)
-		}
-		matches := func(name string) bool {
-			ok, _ := filepath.Match(filepath.Clean(pattern), filepath.Clean(name)) // nginx has accepted the pattern
-			return ok
-		}
-		for i, f := range t.files {
-			if i != file && slices.ContainsFunc(f.names, matches) {
-				all = append(all, t.expand(i, t.parsed[i], depth+1)...)
-			}
+// findDropIn returns the path of a file for the maps, or "". A map must follow map_hash_bucket_size.
+func (e *nginxEdit) findDropIn() (file string) {
+	setsHashSize := func(n nginxNode) bool { return strings.HasPrefix(n.Name(), "map_hash_") }
+	for i, d := range e.http.Children {
+		switch {
+		case slices.ContainsFunc(e.expand(e.http.file, e.http.Children[i:i+1], 0), setsHashSize):
+			file = ""
+		case d.Name() == "include" && file == "":
+			file = e.files.findDropIn(firstArg(nginxNode{Directive: d}))
 		}
 	}
-	return all
-}
-
-func (t *nginxTree) children(n nginxNode) []nginxNode { return t.expand(n.file, n.Children, 0) }
-
-func named(all []nginxNode, name string) []nginxNode {
-	return slices.DeleteFunc(all, func(n nginxNode) bool { return n.Name() != name })
-}
-
-func firstArg(n nginxNode) string {
-	if len(n.Words) < 2 {
-		return ""
-	}
-	return n.Words[1].Value
-}
-
-// appendTo adds lines at the end of a block.
-func (t *nginxTree) appendTo(block nginxNode, lines ...string) {
-	text := *t.files[block.file].text
-	outer := leadingWhitespace(text[strings.LastIndexByte(text[:block.Begin], '\n')+1:])
-	indent := outer + "\t"
-	if len(block.Children) > 0 && block.Children[0].Line > block.Line {
-		indent = leadingWhitespace(text[strings.LastIndexByte(text[:block.Children[0].Begin], '\n')+1:])
-	}
-	end := len(strings.TrimRight(text[:block.End-1], " \t\r\n"))
-	added := "\n" + indent + strings.Join(lines, "\n"+indent)
-	if !strings.Contains(text[end:block.End], "\n") {
-		added += "\n" + outer
-	}
-	t.edits[block.file][end] = textEdit{end, end, added}
+	return file
 }
 
 // trustAgent lets a server block take the client's address from the agent. It leaves other blocks
 // alone, because they may be behind another proxy.
-func (t *nginxTree) trustAgent(http, server nginxNode, o localOrigin) error {
+func (e *nginxEdit) trustAgent(server nginxNode) error {
 	find := func(name string) (values []string, isOwn bool) {
-		found := named(t.children(server), name)
+		found := named(e.children(server), name)
 		isOwn = len(found) > 0
 		if !isOwn {
-			found = named(t.children(http), name)
+			found = named(e.children(e.http), name)
 		}
 		for _, n := range found {
 			values = append(values, firstArg(n))
@@ -145,10 +127,9 @@ func (t *nginxTree) trustAgent(http, server nginxNode, o localOrigin) error {
 	}
 	proxies, hasOwnList := find("set_real_ip_from")
 	header, _ := find("real_ip_header")
-	missing := o.missingFrom(proxies)
+	missing := e.origin.missingFrom(proxies)
 	if len(header) > 0 && !strings.EqualFold(header[0], forwardedFor) {
-		return fmt.Errorf("%s:%d: the server takes the client's address from %s, which the agent does not send",
-			t.files[server.file].names[0], server.Line, header[0])
+		return fmt.Errorf("%s: the server takes the client's address from %s, which the agent does not send", e.locate(server), header[0])
 	}
 	if len(missing) > 0 && !hasOwnList {
 		missing = append(missing, proxies...) // its list replaces the inherited one
@@ -160,33 +141,110 @@ func (t *nginxTree) trustAgent(http, server nginxNode, o localOrigin) error {
 	if len(header) == 0 {
 		lines = append(lines, "real_ip_header "+forwardedFor+";")
 	}
+	// A front on another host may trust its own 127.0.0.1 too. But with a list from the operator,
+	// recursion also applies to the clients of other proxies, so it is added only where it is needed.
+	if recursive, _ := find("real_ip_recursive"); len(recursive) == 0 && (len(proxies) == 0 || len(e.origin.proxies) > 0) {
+		lines = append(lines, "real_ip_recursive on;")
+	}
 	if len(lines) > 0 {
-		t.appendTo(server, lines...)
+		e.appendTo(server, lines...)
 	}
 	return nil
 }
 
-// replaceVariables reports whether the block uses one of the public variables afterwards.
-func (t *nginxTree) replaceVariables(block nginxNode, depth int) (usesOne bool) {
-	for _, n := range t.children(block) {
-		// The scheme in proxy_pass is that of the next connection.
-		if definedVariable(n) != "" || strings.HasSuffix(n.Name(), "_pass") || depth == webconf.MaxDepth {
-			continue
-		}
-		for i, w := range n.Words {
-			old := (*t.files[n.file].text)[w.Begin:w.End]
-			word := nginxConnectionVariable.ReplaceAllString(old, "${1}public_$2$3")
-			if i == 2 && w.Value == "http" && strings.HasSuffix(n.Name(), "_set_header") && strings.EqualFold(firstArg(n), forwardedProto) {
-				word = "$public_scheme"
+var nginxVariable = regexp.MustCompile(`\$\{?(\w+)`)
+
+// findTargets sets e.targets.
+func (e *nginxEdit) findTargets() {
+	e.targets = map[string]bool{}
+	all := e.descendants(e.http, 0)
+	for known := -1; known < len(e.targets); {
+		known = len(e.targets)
+		for _, n := range all {
+			if !e.buildsTarget(n) {
+				continue
 			}
-			if word != old {
-				t.edits[n.file][w.Begin] = textEdit{w.Begin, w.End, word}
+			for _, m := range nginxVariable.FindAllStringSubmatch((*e.files[n.file].text)[n.Begin:n.End], -1) {
+				e.targets["$"+m[1]] = true
 			}
-			usesOne = usesOne || strings.Contains(word, "$public_") || strings.Contains(word, "${public_")
 		}
-		usesOne = t.replaceVariables(n, depth+1) || usesOne
+	}
+}
+
+// buildsTarget reports whether the scheme and port in a directive are those of the next connection.
+func (e *nginxEdit) buildsTarget(n nginxNode) bool {
+	return strings.HasSuffix(n.Name(), "_pass") || (n.Name() == "set" && e.targets[firstArg(n)]) ||
+		(n.Name() == "map" && e.targets[n.Words[len(n.Words)-1].Value])
+}
+
+var number = regexp.MustCompile(`\b\d+\b`)
+
+// testsOwnPort reports whether a condition names a port that visitors do not use. It then tells the
+// server's own listeners apart, and must keep $server_port.
+func testsOwnPort(n nginxNode) bool {
+	var values []string
+	switch n.Name() {
+	case "if":
+		values = n.Args()
+	case "map":
+		for _, entry := range n.Children {
+			values = append(values, entry.Name())
+		}
+	}
+	return slices.ContainsFunc(number.FindAllString(strings.Join(values, " "), -1), func(port string) bool { return port != "80" && port != "443" })
+}
+
+// replaceVariables edits directives of a file, and reports whether they use one of the public
+// variables afterwards.
+func (e *nginxEdit) replaceVariables(file int, directives []*webconf.Directive, depth int) (usesOne bool) {
+	for _, d := range directives {
+		switch n := (nginxNode{d, file}); {
+		case depth == webconf.MaxDepth, definedVariable(n) != "", e.buildsTarget(n):
+		case n.Name() == "server" && !slices.Contains(e.servers, n):
+		case n.Name() == "include":
+			for _, i := range e.listIncluded(n) {
+				usesOne = e.replaceVariables(i, e.parsed[i], depth+1) || usesOne
+				e.includeCopy(n, i)
+			}
+		default:
+			usesOne = e.replaceInWords(n) || usesOne
+			usesOne = e.replaceVariables(file, n.Children, depth+1) || usesOne
+		}
 	}
 	return usesOne
+}
+
+func (e *nginxEdit) replaceInWords(n nginxNode) (usesOne bool) {
+	for i, w := range n.Words {
+		old := (*e.files[n.file].text)[w.Begin:w.End]
+		word := nginxConnectionVariable.ReplaceAllString(old, "${1}public_$2$3")
+		if strings.Contains(old, "server_port") && testsOwnPort(n) {
+			word = old
+		}
+		if i == 2 && w.Value == "http" && strings.HasSuffix(n.Name(), "_set_header") && strings.EqualFold(firstArg(n), forwardedProto) {
+			word = "$public_scheme"
+		}
+		if word != old {
+			e.edits[n.file][w.Begin], e.users[n.file] = textEdit{w.Begin, w.End, word}, true
+		}
+		usesOne = usesOne || strings.Contains(word, "$public_") || strings.Contains(word, "${public_")
+	}
+	return usesOne
+}
+
+// includeCopy points an include directive at a copy of its file, if that is the package's and would
+// change.
+func (e *nginxEdit) includeCopy(include nginxNode, file int) {
+	path := firstArg(include)
+	name := filepath.Base(path)
+	if !e.users[file] || hasWildcard(path) || !slices.Contains(packagedSnippets, name) {
+		return
+	}
+	w := include.Words[1]
+	if before, after, ok := strings.CutLast((*e.files[include.file].text)[w.Begin:w.End], name); ok {
+		e.edits[include.file][w.Begin], e.users[include.file] = textEdit{w.Begin, w.End, before + name + copySuffix + after}, true
+		e.copies[e.files.resolve(path)+copySuffix] = file
+	}
 }
 
 // definedVariable returns the variable of this file that a directive defines, or "".
@@ -200,17 +258,16 @@ func definedVariable(n nginxNode) string {
 	return ""
 }
 
-// defineVariables adds the maps that are missing. They come last, because a map must follow
-// map_hash_bucket_size.
-func (t *nginxTree) defineVariables(http nginxNode, o localOrigin) {
+// completeMaps updates the maps that exist, and returns the lines of the others.
+func (e *nginxEdit) completeMaps() (lines []string) {
 	defined := map[string]nginxNode{}
-	for _, n := range t.children(http) {
+	for _, n := range e.children(e.http) {
 		defined[definedVariable(n)] = n
 	}
-	var entries, lines []string
+	var entries []string
 	agents, hasAgents := defined["$agent_scheme"]
-	for _, address := range o.agentAddresses() {
-		if !hasAgents || len(named(t.children(agents), address)) == 0 {
+	for _, address := range e.origin.agentAddresses() {
+		if !hasAgents || len(named(e.children(agents), address)) == 0 {
 			entries = append(entries, address+" $http_x_forwarded_proto;")
 		}
 	}
@@ -220,17 +277,15 @@ func (t *nginxTree) defineVariables(http nginxNode, o localOrigin) {
 			"map $realip_remote_addr $agent_scheme { " + strings.Join(entries, " ") + " }",
 		}
 	} else if len(entries) > 0 {
-		t.appendTo(agents, entries...)
+		e.appendTo(agents, entries...)
 	}
 	for _, m := range nginxMaps {
 		switch n, isDefined := defined[m.variable]; {
 		case !isDefined:
 			lines = append(lines, m.text)
 		case firstArg(n) == "$server_port": // it does not know the visitor's scheme
-			t.edits[n.file][n.Begin] = textEdit{n.Begin, n.End, m.text}
+			e.edits[n.file][n.Begin] = textEdit{n.Begin, n.End, m.text}
 		}
 	}
-	if len(lines) > 0 {
-		t.appendTo(http, lines...)
-	}
+	return lines
 }

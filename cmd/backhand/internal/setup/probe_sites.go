@@ -45,20 +45,28 @@ const defaultSiteURL = "http://127.0.0.1/"
 
 var plainHostName = regexp.MustCompile(`^[a-z0-9]([a-z0-9_.-]*[a-z0-9])?$`)
 
-// siteURLs returns a URL for each name. It makes up a name for a wildcard, and skips other
-// patterns.
-func siteURLs(scheme string, names []string) (urls []string) {
+// siteHosts returns a host for each of a web server's names. It makes one up for a wildcard, and
+// skips other patterns.
+func siteHosts(names []string) (hosts []string) {
 	for _, name := range names {
 		name = strings.TrimPrefix(strings.ToLower(name), ".")
 		if parent, ok := strings.CutPrefix(name, "*."); ok {
 			name = "backhand-setup." + parent
 		}
 		if plainHostName.MatchString(name) {
-			urls = append(urls, scheme+"://"+name+"/")
+			hosts = append(hosts, name)
 		}
 	}
-	slices.Sort(urls)
-	return slices.Compact(urls)
+	slices.Sort(hosts)
+	return slices.Compact(hosts)
+}
+
+// siteURLs returns a URL for each of siteHosts.
+func siteURLs(scheme string, names []string) (urls []string) {
+	for _, host := range siteHosts(names) {
+		urls = append(urls, scheme+"://"+host+"/")
+	}
+	return urls
 }
 
 // request sends GET for a URL to the endpoint, without a DNS lookup. It verifies certificates.
@@ -165,11 +173,10 @@ func checkOrigin(ctx context.Context, origin *url.URL, domains ...string) error 
 			names = append(names, l.names...)
 		}
 	}
-	for _, site := range siteURLs("http", names) {
-		host := strings.Trim(strings.TrimPrefix(site, "http:"), "/")
+	for _, host := range siteHosts(names) {
 		if _, loops := followHomePage(ctx, healthcheck.Config{URL: origin, Host: host}); loops {
-			return fmt.Errorf("the origin %v redirects %s to HTTPS, which would never end behind "+
-				"a front", origin, site)
+			return fmt.Errorf("the origin %v redirects http://%s/ to HTTPS, which would never end behind "+
+				"a front", origin, host)
 		}
 	}
 	return nil

@@ -46,18 +46,26 @@ func (p serverProcess) adapt(server webServer) webServer {
 
 // reload sends the signal, and waits until new workers have taken over. It needs no service manager.
 func (p serverProcess) reload(ctx context.Context, signal syscall.Signal) error {
-	const handoverTime = 300 * time.Millisecond // in which the old workers stop accepting
 	old := p.listWorkers()
 	if err := syscall.Kill(p.PID, signal); err != nil {
 		return fmt.Errorf("reload %s: %w", p.name, err)
 	}
-	defer time.Sleep(handoverTime)
+	defer p.waitForExit(old)
 	return retryUntilSuccess(ctx, func() error {
 		if !slices.ContainsFunc(p.listWorkers(), func(pid int) bool { return !slices.Contains(old, pid) }) {
 			return fmt.Errorf("%s has not reloaded: see its error log", p.name)
 		}
 		return nil
 	})
+}
+
+// waitForExit waits until the old workers have ended, so that no request gets the old configuration.
+// Those that outlast it have open connections, and have stopped accepting others.
+func (p serverProcess) waitForExit(old []int) {
+	isOld := func(pid int) bool { return slices.Contains(old, pid) }
+	for end := time.Now().Add(3 * time.Second); time.Now().Before(end) && slices.ContainsFunc(p.listWorkers(), isOld); {
+		time.Sleep(25 * time.Millisecond)
+	}
 }
 
 func (p serverProcess) listWorkers() (pids []int) {

@@ -32,7 +32,7 @@ func (s *ServiceUser) ConnectRemedy(socket string) string {
 	groups, ok := s.groupsForWriting(resolveLinks(socket))
 	if !ok {
 		return "make its server create it with mode 0660 and a group other than root, let that group " +
-			"enter the directories above it, and run 'backhand check' again"
+			"enter the directories above it, and try again"
 	}
 	return formatDropIn("", append(settings, groups...))
 }

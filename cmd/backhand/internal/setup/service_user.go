@@ -40,19 +40,24 @@ const unassignedID = 65519
 // FindServiceUser returns the user of backhand.service, or nil if there is no such service or it
 // runs as root. Without systemd, it assumes the packaged service if the packages' group exists.
 func FindServiceUser(ctx context.Context) *ServiceUser {
+	if s, err := queryServiceUser(ctx); err == nil {
+		return s
+	}
+	if _, err := user.LookupGroup(keyGroup); err != nil {
+		return nil
+	}
+	return parseServiceUser("LoadState=loaded\nDynamicUser=yes\nSupplementaryGroups=" + keyGroup +
+		"\nStateDirectory=backhand\nLogsDirectory=backhand\nRuntimeDirectory=backhand")
+}
+
+// queryServiceUser is like FindServiceUser, but fails without systemd.
+func queryServiceUser(ctx context.Context) (*ServiceUser, error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	properties, err := runCommand(ctx, "systemctl", "show", "backhand.service",
 		"--property=LoadState,User,Group,UID,GID,DynamicUser,SupplementaryGroups,ProtectHome,PrivateTmp,"+
 			"InaccessiblePaths,ProtectSystem,ReadWritePaths,BindPaths,BindReadOnlyPaths,StateDirectory,LogsDirectory,RuntimeDirectory,CacheDirectory")
-	if err != nil {
-		if _, err := user.LookupGroup(keyGroup); err != nil {
-			return nil
-		}
-		properties = "LoadState=loaded\nDynamicUser=yes\nSupplementaryGroups=" + keyGroup +
-			"\nStateDirectory=backhand\nLogsDirectory=backhand\nRuntimeDirectory=backhand"
-	}
-	return parseServiceUser(properties)
+	return parseServiceUser(properties), err
 }
 
 // parseServiceUser parses the output of 'systemctl show'.

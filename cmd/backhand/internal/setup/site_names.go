@@ -4,7 +4,6 @@ import (
 	"context"
 	"net/netip"
 	"slices"
-	"strings"
 )
 
 // readSites returns the sites in the configuration of a web server. It returns none for a program
@@ -19,15 +18,14 @@ func readSites(ctx context.Context, program string) *siteInventory {
 }
 
 // siteNames returns the host names in the configuration of a web server.
-func siteNames(ctx context.Context, program string) (names []string) {
+func siteNames(ctx context.Context, program string) []string {
 	sites := readSites(ctx, program)
-	for _, u := range siteURLs("http", slices.Concat(sites.names, sites.httpsNames)) {
-		name := strings.Trim(strings.TrimPrefix(u, "http:"), "/")
-		if addr, _ := netip.ParseAddr(name); name != "localhost" && !addr.IsLoopback() {
-			names = append(names, name)
-		}
-	}
-	return names
+	return slices.DeleteFunc(siteHosts(slices.Concat(sites.names, sites.httpsNames)), isLocalName)
+}
+
+func isLocalName(name string) bool {
+	addr, _ := netip.ParseAddr(name)
+	return name == "localhost" || addr.IsLoopback()
 }
 
 // CurrentEndpoint returns the web server's addresses before the move.

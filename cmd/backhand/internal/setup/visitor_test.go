@@ -1,19 +1,23 @@
 package setup
 
 import (
+	"cmp"
 	"net/url"
+	"os"
+	"regexp"
 	"strings"
 	"testing"
 
 	"backhand/gossip/node"
 )
 
-// visitorCases has configurations for an origin at 127.0.0.1:8080. "---" starts the file inc.conf.
+// visitorCases has configurations for an origin at 127.0.0.1:8080. "---" starts the next file,
+// which is inc.conf unless its name and a colon follow.
 // In want, "" stands for no change, and "…" for any text.
 var visitorCases = []struct{ name, server, text, want string }{
 	{
 		"address", "nginx", "http { server { listen 8080; } server { listen 81; } }",
-		"listen 8080; set_real_ip_from 127.0.0.1; real_ip_header X-Forwarded-For; } server { listen 81; } }",
+		"listen 8080; set_real_ip_from 127.0.0.1; real_ip_header X-Forwarded-For; real_ip_recursive on; } server { listen 81; } }",
 	},
 	{"another port", "nginx", "http { server { listen 81; return 200 $scheme; } }", ""},
 	{"another address", "nginx", "http { server { listen 10.0.0.1:8080; } }", ""},
@@ -28,10 +32,32 @@ var visitorCases = []struct{ name, server, text, want string }{
 	{"another header", "nginx", "http { real_ip_header X-Real-IP; server { listen 8080; } }", "address from X-Real-IP"},
 	{"another site's header", "nginx", "http { server { listen 81; real_ip_header X-Real-IP; } server { listen 8080; } }", "8080; set_real_ip_from"},
 	{
-		"Debian's proxy_params", "nginx",
-		"http { server { listen 8080; location / { include inc.conf; proxy_pass $scheme://app; } location /b { include inc.conf; } } }" +
+		"the operator's snippet", "nginx",
+		"http { include conf.d/*.conf; server { listen 8080; location / { include inc.conf; proxy_pass $scheme://app; } location /b { include inc.conf; } } }" +
 			"---proxy_set_header X-Forwarded-Proto $scheme;",
-		"proxy_pass $scheme://app;…map $realip_remote_addr $agent_scheme { 127.0.0.1 $http_x_forwarded_proto; }…X-Forwarded-Proto $public_scheme;",
+		"proxy_pass $scheme://app;…X-Forwarded-Proto $public_scheme;---conf.d/backhand.conf:…map $realip_remote_addr $agent_scheme { 127.0.0.1 $http_x_forwarded_proto; }",
+	},
+	{"no place for the maps", "nginx", "http { server { listen 8080; include inc.conf; } }---return 200 $scheme;", "loads no directory"},
+	{
+		"the package's snippets", "nginx",
+		"http { server { listen 8080; include 'fastcgi-php.conf'; } server { listen 81; include fastcgi.conf; } }" +
+			"---fastcgi-php.conf:include fastcgi.conf;---fastcgi.conf:fastcgi_param HTTPS $https;",
+		"include 'fastcgi-php.conf.backhand';…81; include fastcgi.conf;…map…:include fastcgi.conf;---fastcgi.conf:fastcgi_param HTTPS $https;" +
+			"---fastcgi-php.conf.backhand:…include fastcgi.conf.backhand;---fastcgi.conf.backhand:…HTTPS $public_https;",
+	},
+	{
+		"maps follow their hash size", "nginx", "http { include a/*; map_hash_bucket_size 64; include b/*; server { listen 8080; return 200 $scheme; } }",
+		"---b/backhand.conf:",
+	},
+	{
+		"a target in variables", "nginx",
+		"http { map $scheme $a { default $scheme; } server { listen 8080; set $b $a:$server_port; set $c $scheme; proxy_pass $b; } }",
+		"map $scheme $a { default $scheme; }…set $b $a:$server_port; set $c $public_scheme;",
+	},
+	{
+		"conditions on the port", "nginx",
+		"http { map $server_port $a { 9000 1; } server { listen 8080; if ($server_port = 8080) { return 403; } if ($server_port != 443) {} } }",
+		"map $server_port $a…if ($server_port = 8080)…if ($public_port != 443)",
 	},
 	{
 		"FastCGI", "nginx", `http { server { listen 8080; fastcgi_param HTTPS $https if_not_empty; return 200 "${server_port}x $server_ports"; } }`,
@@ -48,6 +74,10 @@ var visitorCases = []struct{ name, server, text, want string }{
 		"LoadModule remoteip_module…RemoteIPHeader X-Forwarded-For RemoteIPInternalProxy 127.0.0.1…== 'https'\" HTTPS=on",
 	},
 	{"another port", "apache2", "Listen 80", ""},
+	{
+		"a list in a file", "apache2", "LoadModule remoteip_module x.so\nListen 8080\nRemoteIPHeader X-Forwarded-For\nRemoteIPTrustedProxyList cdn",
+		"RemoteIPInternalProxy 127.0.0.1",
+	},
 	{
 		"configured by hand", "apache2", "LoadModule remoteip_module x.so\nListen 8080\n---<VirtualHost *:8080>\nRemoteIPHeader X-Forwarded-For\n" +
 			"RemoteIPInternalProxy 127.0.0.1\nSetEnvIf X-Forwarded-Proto \"^https$\" HTTPS=on\n</VirtualHost>", "",
@@ -71,18 +101,30 @@ var visitorCases = []struct{ name, server, text, want string }{
 
 // passVisitorIn returns the edited files, in the form of visitorCases.
 func passVisitorIn(server, text string, o localOrigin) (string, error) {
+	const dir = "/nonexistent/"
 	e := serverEdit{server: webServers[server]}
-	texts := strings.SplitN(text, "---", 2)
-	for i, text := range texts {
-		name := []string{"/etc/main", "/etc/inc.conf"}[i]
-		e.edits = append(e.edits, fileEdit{listedAs: []string{name}, contentByStage: [3]string{stageFinal: text}})
+	var labels []string
+	for i, text := range strings.Split(text, "---") {
+		name, label := "main", ""
+		if i > 0 {
+			label = fileLabel.FindString(text)
+			name = cmp.Or(strings.TrimSuffix(label, ":"), "inc.conf")
+		}
+		labels = append(labels, label)
+		e.edits = append(e.edits, fileEdit{listedAs: []string{dir + name}, contentByStage: [3]string{stageFinal: text[len(label):]}})
 	}
 	err := e.passVisitor(stageFinal, o)
-	for i := range texts {
-		texts[i] = e.edits[i].contentByStage[stageFinal]
+	var texts []string
+	for i, f := range e.edits {
+		if i == len(labels) {
+			labels = append(labels, strings.TrimPrefix(f.file, dir)+":")
+		}
+		texts = append(texts, labels[i]+f.contentByStage[stageFinal])
 	}
 	return strings.Join(texts, "---"), err
 }
+
+var fileLabel = regexp.MustCompile(`^[\w./-]+:`)
 
 func TestPassVisitor(t *testing.T) {
 	for _, tt := range visitorCases {
@@ -127,12 +169,25 @@ func TestPassVisitorForEachKindOfOrigin(t *testing.T) {
 	}
 }
 
+func TestApacheDropInIsBelowServerRoot(t *testing.T) {
+	root := t.TempDir()
+	if err := os.Mkdir(root+"/conf.d", 0o700); err != nil {
+		t.Fatal(err)
+	}
+	text := "ServerRoot " + root + "\nListen 8080\nInclude conf.modules.d/*.conf\nIncludeOptional conf.d/*.conf\n"
+	got, err := passVisitorIn("httpd", text, loopbackOrigin(8080))
+	if err != nil || !strings.HasPrefix(got, text+"---"+root+"/conf.d/backhand.conf:") {
+		t.Errorf("got %q, %v", got, err)
+	}
+}
+
 func FuzzPassVisitor(f *testing.F) {
 	for _, tt := range visitorCases {
 		f.Add(tt.text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		for _, server := range []string{"nginx", "apache2"} {
+			webServers[server].listSites(configFiles{{[]string{"/nonexistent/main"}, &text}}, loopbackOrigin(8080))
 			got, err := passVisitorIn(server, text, loopbackOrigin(8080))
 			if again, _ := passVisitorIn(server, got, loopbackOrigin(8080)); err == nil && again != got {
 				t.Errorf("%s: a second edit changes %q to %q", server, got, again)

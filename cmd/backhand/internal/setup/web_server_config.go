@@ -3,6 +3,7 @@ package setup
 import (
 	"errors"
 	"fmt"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -22,14 +23,50 @@ type webServer struct {
 	// ones. It is nil if the server cannot be moved.
 	rewrite func(text string, to ports, keep bool) (string, error)
 	// passVisitor implements [serverEdit.passVisitor]. It changes nothing the second time.
-	passVisitor func(files []configFile, o localOrigin) error
+	passVisitor func(files *configFiles, o localOrigin) error
 	advice      string // the lines that passVisitor would add, in short
+	// listSites returns the virtual hosts at an origin.
+	listSites  func(files configFiles, o localOrigin) []webSite
+	loopRemedy string // for an endless redirect to HTTPS
 }
 
 // configFile is a file of a web server. The first one is the main file.
 type configFile struct {
 	names []string // by which the server includes it
 	text  *string
+}
+
+type configFiles []configFile
+
+// open returns the text of a file. It adds an empty one if the configuration has none by that name.
+func (all *configFiles) open(name string) *string {
+	for _, f := range *all {
+		if slices.Contains(f.names, name) {
+			return f.text
+		}
+	}
+	*all = append(*all, configFile{[]string{name}, new(string)})
+	return (*all)[len(*all)-1].text
+}
+
+// resolve returns the absolute form of a path in an include directive.
+func (all configFiles) resolve(path string) string {
+	if filepath.IsAbs(path) {
+		return filepath.Clean(path)
+	}
+	return filepath.Join(filepath.Dir(all[0].names[0]), path)
+}
+
+func hasWildcard(path string) bool { return strings.ContainsAny(path, "*?[") }
+
+// findDropIn returns the path of a file for setup's own lines that an include directive would load,
+// or "". Unlike an edit of the package's files, it does not hold back the package's updates.
+func (all configFiles) findDropIn(pattern string) string {
+	dir, name := filepath.Split(all.resolve(pattern))
+	if hasWildcard(dir) || strings.Contains(dir, "$") || (name != "*" && name != "*.conf") {
+		return ""
+	}
+	return dir + "backhand.conf"
 }
 
 // webServers is keyed by program name, which is also the name of the systemd unit.
@@ -44,6 +81,8 @@ var webServers = map[string]webServer{
 		rewrite:           rewriteNginx,
 		passVisitor:       passVisitorInNginx,
 		advice:            nginxAdvice,
+		listSites:         listNginxSites,
+		loopRemedy:        "remove that redirect, or let its rule or the application test X-Forwarded-Proto",
 	},
 	"apache2": newApache("apache2ctl", rewriteApache),
 	"httpd":   newApache("httpd", nil),
@@ -60,6 +99,8 @@ func newApache(program string, rewrite func(string, ports, bool) (string, error)
 		rewrite:           rewrite,
 		passVisitor:       passVisitorInApache,
 		advice:            apacheAdvice,
+		listSites:         listApacheSites,
+		loopRemedy:        "put 'RewriteCond %{HTTP:X-Forwarded-Proto} !=https' before its RewriteRule, remove that redirect, or let the application trust that header",
 	}
 }
 
@@ -127,6 +168,14 @@ func (p ports) replacementFor(address string) (uint16, error) {
 			address, old)
 	}
 	return 0, nil
+}
+
+// appendParagraph adds lines at the end of a file.
+func appendParagraph(text string, lines []string) string {
+	if text != "" {
+		text += "\n"
+	}
+	return text + strings.Join(lines, "\n") + "\n"
 }
 
 func leadingWhitespace(line string) string {

@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 
 	"github.com/google/renameio/v2"
@@ -73,14 +75,44 @@ func (e *serverEdit) readConfiguration(ctx context.Context) (*siteInventory, err
 // passVisitor edits a stage so that the application behind an origin sees the visitor's address,
 // scheme and host name. Otherwise every visitor would count as this host, and get its local pages.
 func (e *serverEdit) passVisitor(stage int, o localOrigin) error {
-	var files []configFile
-	for i := range e.edits {
-		files = append(files, configFile{e.edits[i].listedAs, &e.edits[i].contentByStage[stage]})
+	files := e.listFiles(stage)
+	existing := len(files)
+	for range 2 { // a module that is now loaded may activate other settings
+		if err := e.server.passVisitor(&files, o); err != nil {
+			return err
+		}
 	}
-	if err := e.server.passVisitor(files, o); err != nil {
-		return err
+	for _, f := range files[existing:] {
+		e.addFile(stage, f.names[0], *f.text)
 	}
-	return e.server.passVisitor(files, o) // a module that is now loaded may activate other settings
+	return nil
+}
+
+// listFiles returns the files that exist in a stage.
+func (e *serverEdit) listFiles(stage int) (files configFiles) {
+	for i, f := range e.edits {
+		if f.newFileMode == 0 || f.contentByStage[stage] != "" {
+			files = append(files, configFile{f.listedAs, &e.edits[i].contentByStage[stage]})
+		}
+	}
+	return files
+}
+
+// addFile plans a new file, unless an earlier run has left it.
+func (e *serverEdit) addFile(stage int, file, text string) {
+	if _, err := os.Lstat(file); err == nil {
+		return
+	}
+	i := slices.IndexFunc(e.edits, func(f fileEdit) bool { return f.file == file })
+	if i < 0 {
+		added := fileEdit{file: file, listedAs: []string{file}, newFileMode: 0o644}
+		if source, err := os.Stat(strings.TrimSuffix(file, copySuffix)); err == nil && source.Mode()&0o004 == 0 {
+			added.newFileMode = 0o600 // it may have passwords
+		}
+		i = len(e.edits)
+		e.edits = append(e.edits, added)
+	}
+	e.edits[i].contentByStage[stage] = text
 }
 
 func (e *serverEdit) dropUnchanged() {
@@ -89,15 +121,35 @@ func (e *serverEdit) dropUnchanged() {
 	})
 }
 
-// WriteDiff shows the planned changes, except for the contents of private keys.
+// WriteDiff shows the planned changes, except for the contents of private keys. It compares a new
+// copy with its source.
 func (e *serverEdit) WriteDiff(w io.Writer) {
 	for _, f := range e.edits {
 		if f.isSecret {
 			fmt.Fprintf(w, "new file %s: a copy of the certificate and its key\n", f.file)
 			continue
 		}
-		before, after := f.contentByStage[stageOriginal], f.contentByStage[stageFinal]
-		fmt.Fprintf(w, "%s", diff.Diff(f.file, []byte(before), f.file, []byte(after)))
+		source, before := f.file, []byte(f.contentByStage[stageOriginal])
+		if f.newFileMode != 0 {
+			source = strings.TrimSuffix(f.file, copySuffix)
+			before, _ = os.ReadFile(source) // empty unless it is a copy
+		}
+		fmt.Fprintf(w, "%s", diff.Diff(source, before, f.file, []byte(f.contentByStage[stageFinal])))
+	}
+}
+
+// writeNames lists the files on one line for each directory.
+func (e *serverEdit) writeNames(w io.Writer) {
+	byDir := map[string][]string{}
+	for _, f := range e.edits {
+		dir, name := filepath.Split(f.file)
+		if f.newFileMode != 0 {
+			name += " (new)"
+		}
+		byDir[dir] = append(byDir[dir], name)
+	}
+	for _, dir := range slices.Sorted(maps.Keys(byDir)) {
+		fmt.Fprintf(w, "  %s: %s\n", filepath.Clean(dir), strings.Join(byDir[dir], ", "))
 	}
 }
 

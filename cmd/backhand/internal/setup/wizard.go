@@ -37,7 +37,7 @@ func Run(ctx context.Context, opt Options, env Env) error {
 	w.config.IncludeDir = filepath.Join(filepath.Dir(opt.ConfigPath), "conf.d")
 	steps := []func() error{
 		w.checkPreconditions, w.checkEdgeFlags, w.chooseAddress, w.inspectHost, w.chooseRole, w.chooseKeys,
-		w.planMove, w.validateConfig, w.editWebServer, w.checkOrigin, w.compareWithCluster, w.describeEncryption,
+		w.planMove, w.validateConfig, w.checkServiceAccess, w.editWebServer, w.checkOrigin, w.compareWithCluster, w.describeEncryption,
 		w.chooseMove, w.chooseDomains, w.chooseCopies, w.chooseChecks, w.chooseSitemap, w.configureEdge,
 	}
 	if opt.WatchOnly {
@@ -235,8 +235,7 @@ func (w *wizard) startAndVerify() error {
 	}
 	if w.startServices {
 		if err := runSystemctl(w.ctx, w.enableArgs()...); err != nil {
-			w.printStartCommands()
-			w.printOtherHostCommands()
+			w.printNextStep(false)
 			return fmt.Errorf("setup: wrote the files, but could not start the services: %w", err)
 		}
 	}
@@ -248,20 +247,15 @@ func (w *wizard) startAndVerify() error {
 		return err
 	}
 	w.retryFailedOrders()
-	if !w.startServices {
-		w.printStartCommands()
+	if !w.config.WatchOnly {
+		if w.config.Announce {
+			fmt.Fprint(w.out, announceAdvice)
+		}
+		w.printEdgeSteps()
+		w.warnAboutStoppedWebServers()
+		w.printWayToMap()
 	}
-	if w.config.WatchOnly {
-		w.printWatchOnlySteps()
-		return nil
-	}
-	if w.config.Announce {
-		fmt.Fprint(w.out, announceAdvice)
-	}
-	w.printEdgeSteps()
-	w.printOtherHostCommands()
-	w.printWayToMap()
-	w.warnAboutStoppedWebServers()
+	w.printNextStep(w.startServices)
 	return nil
 }
 

@@ -211,6 +211,10 @@ func fetchHeaders(ctx context.Context, cfg healthcheck.Config, target *url.URL) 
 
 // fetchPage requests the path and query of target from an origin.
 func fetchPage(ctx context.Context, cfg healthcheck.Config, target *url.URL) (*http.Response, error) {
+	return fetchWithHeader(ctx, cfg, target, http.Header{forwardedProto: {"https"}})
+}
+
+func fetchWithHeader(ctx context.Context, cfg healthcheck.Config, target *url.URL, header http.Header) (*http.Response, error) {
 	if cfg.Dial == nil {
 		cfg.Dial = new(net.Dialer).DialContext
 	}
@@ -230,7 +234,8 @@ func fetchPage(ctx context.Context, cfg healthcheck.Config, target *url.URL) (*h
 		page.Scheme, transport.Protocols = "http", new(http.Protocols)
 		transport.Protocols.SetUnencryptedHTTP2(true)
 	}
-	req := &http.Request{URL: page, Header: http.Header{"User-Agent": {"backhand-check"}, "X-Forwarded-Proto": {"https"}}}
+	header.Set("User-Agent", "backhand-check")
+	req := &http.Request{URL: page, Header: header}
 	return transport.RoundTrip(req.WithContext(ctx))
 }
 

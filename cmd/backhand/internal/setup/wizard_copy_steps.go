@@ -123,7 +123,7 @@ func (w *wizard) listEditCommands() (all []string) {
 		if !addsWebServer && (w.config.Origin == "" || serve.Farm != w.config.Farm) {
 			continue
 		}
-		if e, _ := planOriginEdit(w.ctx, serve); e != nil {
+		if e, _ := planOriginEdit(w.ctx, serve, audience{}); e != nil {
 			all = append(all, "sudo "+formatEditCommand(serve))
 		}
 	}

@@ -29,7 +29,11 @@ func (w *wizard) runDoctorChecks() error {
 	} else if len(w.runningPeers) < len(w.hosts)-1 {
 		excuseLaterHosts(report)
 	}
-	if err := report.WriteText(w.out); err != nil {
+	shown := *report
+	if w.moveApproved { // it has printed enough
+		shown.Checks = slices.DeleteFunc(slices.Clone(report.Checks), func(c doctor.Result) bool { return c.State != doctor.Fail && c.State != doctor.Note })
+	}
+	if err := shown.WriteText(w.out); err != nil {
 		return err
 	}
 	return w.checkAccepted(report)

@@ -225,7 +225,7 @@ func (w *wizard) completeMove() error {
 		err = runSystemctl(w.ctx, "reload", "backhand.service")
 	}
 	if err != nil {
-		w.printOtherHostCommands()
+		w.printOtherHostCommand("Later")
 		return fmt.Errorf("setup: moved %s, but could not apply the final configuration: %w: run 'backhand check', "+
 			"then 'backhand reload'", w.portOwner, err)
 	}

@@ -120,8 +120,13 @@ func (w *wizard) describeMove() {
 	if !w.hasSystemd {
 		how = "apply them manually; --move needs systemd"
 	}
-	fmt.Fprintf(w.out, "\nThese changes move %s to %s (%s):\n", w.portOwner, addresses, how)
-	w.move.WriteDiff(w.out)
+	if w.opt.Move && w.hasSystemd && !w.opt.DryRun {
+		fmt.Fprintf(w.out, "\nMoving %s to %s changes these files (--dry-run shows how):\n", w.portOwner, addresses)
+		w.move.writeNames(w.out)
+	} else {
+		fmt.Fprintf(w.out, "\nThese changes move %s to %s (%s):\n", w.portOwner, addresses, how)
+		w.move.WriteDiff(w.out)
+	}
 	if to.HTTPS != "" {
 		fmt.Fprintf(w.out, "\nThis host will balance HTTP and HTTPS for %s.\n", strings.Join(w.move.HTTPSNames, ", "))
 		if !w.config.HopTLS {

@@ -41,17 +41,27 @@ func (w *wizard) printStartCommands() {
 	}
 }
 
-// printOtherHostCommands prints the setup commands for the other hosts. They contain no keys.
-func (w *wizard) printOtherHostCommands() {
-	cfg := &w.config
-	if cfg.WatchOnly {
+// printNextStep ends with the one thing to do next. What can wait comes before it.
+func (w *wizard) printNextStep(isStarted bool) {
+	if w.config.WatchOnly {
 		w.printWatchOnlySteps()
-		return
+	} else if !isStarted {
+		w.printOtherHostCommand("Later")
+	} else if !w.printOtherHostCommand("Next") {
+		fmt.Fprintln(w.out, "\nNext, run 'backhand status' to see the site's state.")
 	}
+	if !isStarted {
+		w.printStartCommands()
+	}
+}
+
+// printOtherHostCommand prints the setup command for the hosts that the cluster lacks, and reports
+// whether there is one. It contains no keys.
+func (w *wizard) printOtherHostCommand(when string) bool {
+	cfg := &w.config
 	if len(cfg.Hosts) == 1 && w.generatedKey && !cfg.Multicast {
-		fmt.Fprintln(w.out, "\nRun 'backhand status' to see the site's state. To add a site, repeat this command with its\n"+
-			"--origin and --domain. To add a host, run 'backhand setup --add-peer ADDRESS' here;\nthree-servers.md in the manual says what the application needs first.")
-		return
+		fmt.Fprintln(w.out, "To add a site or a host later, see three-servers.md in the manual.")
+		return false
 	}
 	start, port := "", ""
 	if w.hasSystemd { // --start needs it, and the other hosts are probably like this one
@@ -64,51 +74,37 @@ func (w *wizard) printOtherHostCommands() {
 	if w.moveApproved {
 		same = w.roleFlags() + " --move"
 	}
-	fmt.Fprintln(w.out)
-	if !cfg.Multicast { // otherwise each would publish only itself
-		w.printCommand("For each other host with the same roles", same, cfg.SecretFiles()...)
+	sameRoles := func(when string) {
+		if w.opt.ACMECA != "" && len(cfg.Domains) > 0 {
+			fmt.Fprintf(w.out, "Each other front needs a copy of %s.\n", w.opt.ACMECA)
+		} else if cfg.HTTPSOrigin != "" {
+			fmt.Fprintln(w.out, "Each other host needs the same sites, and its own certificates.")
+		}
+		w.printCommand("\n"+when+", for each other host with the same roles", same, cfg.SecretFiles()...)
 	}
-	const sharedHint = " (add --shared ADDRESS if they share one)"
 	switch {
-	case cfg.Announce: // the port is the web server's, so it does not apply to fronts
-		w.printCommand("For each front"+sharedHint, " --balancer"+start, cfg.KeyFile)
-	case cfg.HTTPSOrigin != "":
-		fmt.Fprintln(w.out, "It must have the same sites and its own certificates.")
-	case len(cfg.Servers) == 0:
-		member := formatFlag("origin", cmp.Or(cfg.Origin, DefaultOriginURL)) + port
-		switch {
-		case len(cfg.Domains) > 0: // its clients would bypass the redirect to HTTPS
-			w.printCommand("For each web server that is not a front", member+" --no-clients"+start, cfg.KeyFile)
-		case cfg.Balancer && cfg.Origin == "":
-			w.printCommand("For each web server (add --move if nginx or Apache uses port 80)",
-				member+" --no-clients"+start, cfg.KeyFile)
-		case !cfg.NoClients: // otherwise it has the same roles
-			w.printCommand("For each other web server (add --move if nginx or Apache uses port 80, "+
-				"and then --no-clients if only the fronts may reach it)", member+start, cfg.KeyFile)
+	case len(w.runningPeers) >= max(1, len(w.hosts)-1) && (cfg.Origin != "" || len(cfg.Servers) > 0):
+		return false
+	case !cfg.Balancer && len(w.runningPeers) == 0:
+		if cfg.Announce { // the port is the web server's
+			port = ""
 		}
+		w.printCommand("\n"+when+", for each front (add --shared ADDRESS if they share one)", " --balancer"+port+start, cfg.KeyFile)
+	case cfg.Multicast && len(cfg.Servers) > 0:
+		return false
+	case (cfg.Origin == "" && len(cfg.Servers) == 0) || cfg.Multicast: // with Multicast, each front would publish only itself
 		if !cfg.HopTLS && len(cfg.Domains) == 0 { // an announced web server gets plain HTTP
-			w.printCommand("Or, to let the web server keep port 80 (see layouts.md in the manual)",
-				" --announce"+start, cfg.KeyFile)
+			fmt.Fprintf(w.out, "A web server can also keep port 80, with --announce%s; see layouts.md in the manual.\n", start)
 		}
-		if !cfg.Balancer {
-			w.printCommand("For each other front"+sharedHint, " --balancer"+port+start, cfg.KeyFile)
-		} else if cfg.Origin != "" && !cfg.Multicast {
-			w.printCommand("For each front without a web server", w.balancerFlags()+port+start, cfg.SecretFiles()...)
-			if cfg.Sitemap != "" {
-				fmt.Fprintln(w.out, "Then copy the setting sitemap from this host's route to that one's.")
-			}
+		if !cfg.Multicast && w.balancerFlags() != " --balancer" { // a second front needs the same flags
+			sameRoles("Later")
 		}
+		w.printCommand("\n"+when+", for each web server (add --move if nginx or Apache uses port 80)",
+			formatFlag("origin", cmp.Or(cfg.Origin, DefaultOriginURL))+port+" --no-clients"+start, cfg.KeyFile)
+	default:
+		sameRoles(when)
 	}
-	if w.opt.ACMECA != "" && len(cfg.Domains) > 0 {
-		fmt.Fprintf(w.out, "Copy %s to each front first.\n", w.opt.ACMECA)
-	}
-	fmt.Fprintln(w.out, "If sudo needs a password on HOST, see three-servers.md in the manual.")
-	if cfg.Multicast {
-		fmt.Fprintln(w.out, "To add a front, run 'backhand setup --add-peer ADDRESS' here.")
-	} else if len(w.hosts) > 0 {
-		fmt.Fprintln(w.out, "To add a host that --peer does not list, run 'backhand setup --add-peer ADDRESS'.")
-	}
-	fmt.Fprintln(w.out, "Then run 'backhand status'.")
+	return true
 }
 
 // printWayToMap says how an operator's browser reaches the status page.

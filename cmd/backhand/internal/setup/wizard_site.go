@@ -241,8 +241,11 @@ func (w *wizard) testSiteOrigin() error {
 	return nil
 }
 
-// requireOrigin refuses if nothing listens at the site's origin.
+// requireOrigin refuses if the agent could not connect to the site's origin.
 func (w *wizard) requireOrigin() error {
+	if err := w.checkServiceAccess(); err != nil {
+		return err
+	}
 	if !w.opt.DryRun && !passesCheck(w.ctx, w.siteOrigin()) {
 		return fmt.Errorf("setup: nothing was changed, because nothing listens at %s: start the application, or "+
 			"correct --origin", w.config.Origin)

@@ -2,6 +2,7 @@ package setup
 
 import (
 	"net"
+	"net/netip"
 	"strings"
 	"testing"
 )
@@ -14,26 +15,42 @@ func TestFailedStartPrintsTheNextSteps(t *testing.T) {
 	if err := w.startAndVerify(); err == nil {
 		t.Error("no error")
 	}
-	for _, want := range []string{"backhand run --config /a.toml", "For each other web server"} {
+	for _, want := range []string{"backhand run --config /a.toml", "for each front"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("the output lacks %q:\n%s", want, &out)
 		}
 	}
 }
 
-func TestCommandsForOtherHosts(t *testing.T) {
-	for want, config := range map[string]hostConfig{
-		"--balancer --shared 10.58.4.100 ":  {Balancer: true, Shared: []string{"10.58.4.100"}},
-		" --no-clients --":                  {Balancer: true},
-		"other front (add --shared ADDRESS": {Origin: DefaultOriginURL},
-		"each front (add --shared ADDRESS":  {Announce: true},
+func TestOutputEndsWithOneNextStep(t *testing.T) {
+	peers := []netip.Addr{netip.MustParseAddr("10.58.4.2")}
+	for _, tt := range []struct {
+		config   hostConfig
+		peers    []netip.Addr
+		want     string // in the last step
+		commands int    // for other hosts
+	}{
+		{hostConfig{Balancer: true}, nil, " --no-clients --", 1},
+		{hostConfig{Balancer: true, Shared: []string{"10.58.4.100"}}, nil, " --no-clients --", 2},
+		{hostConfig{Balancer: true, Origin: DefaultOriginURL}, nil, "8080 --balancer --", 1},
+		{hostConfig{Origin: DefaultOriginURL}, nil, "each front (add --shared ADDRESS", 1},
+		{hostConfig{Announce: true}, nil, "each front (add --shared ADDRESS", 1},
+		{hostConfig{Origin: DefaultOriginURL}, peers, "backhand status", 0},
 	} {
-		for _, hasSystemd := range []bool{false, true} {
+		for _, isStarted := range []bool{false, true} {
 			var out strings.Builder
-			w := &wizard{out: &out, config: config, hasSystemd: hasSystemd}
-			w.printOtherHostCommands()
-			if got := out.String(); !strings.Contains(got, want) || strings.Contains(got, "--start") != hasSystemd {
-				t.Errorf("systemd %t: got %s\nwant %q, and --start only with systemd", hasSystemd, got, want)
+			w := &wizard{out: &out, config: tt.config, runningPeers: tt.peers, hasSystemd: isStarted}
+			w.printNextStep(isStarted)
+			want, got := tt.want, out.String()
+			if !isStarted {
+				want = "backhand run"
+			}
+			_, last, _ := strings.Cut(got, "Next, ")
+			if !strings.Contains(last, want) || strings.Contains(last, "\n\n") || strings.Count(got, "ssh HOST") != tt.commands {
+				t.Errorf("got %s\nwant %d commands for other hosts, and one next step with %q", got, tt.commands, want)
+			}
+			if strings.Contains(got, "--start") != (w.hasSystemd && tt.commands > 0) {
+				t.Errorf("got %s\nwant --start only with systemd", got)
 			}
 		}
 	}

@@ -21,6 +21,7 @@ import (
 type originEdit struct {
 	serverEdit
 	process serverProcess
+	trial   *visitorTrial
 }
 
 var (
@@ -29,8 +30,9 @@ var (
 )
 
 // planOriginEdit returns the changes with which the application behind an origin sees the visitor. It
-// returns nil unless that is a local nginx or Apache. With an error, only the server is set.
-func planOriginEdit(ctx context.Context, serve config.Serve) (*originEdit, error) {
+// returns nil unless that is a local nginx or Apache. With an error, it has no changes, and a trial only
+// if the files could be read.
+func planOriginEdit(ctx context.Context, serve config.Serve, a audience) (*originEdit, error) {
 	origin, isLocal := parseLocalOrigin(serve.Origin)
 	if !isLocal || serve.Conns.SendProxy != 0 {
 		return nil, nil
@@ -43,13 +45,15 @@ func planOriginEdit(ctx context.Context, serve config.Serve) (*originEdit, error
 	if !isKnown {
 		return nil, nil
 	}
-	e := &originEdit{serverEdit{serverName: process.name, server: process.adapt(server)}, process}
+	e := &originEdit{serverName: process.name, server: process.adapt(server), process: process}
 	if process.isInContainer() {
 		return e, errInContainer
 	}
 	if _, err := e.readConfiguration(ctx); err != nil {
 		return e, err
 	}
+	e.trial = e.newTrial(serve.Origin, origin, a)
+	_, origin.proxies = a.listProxies()
 	err := e.passVisitor(stageFinal, origin)
 	e.dropUnchanged()
 	return e, err
@@ -84,6 +88,27 @@ func (e *originEdit) apply(ctx context.Context) error {
 	return nil
 }
 
+// tryAsItIs runs the trial without the edit.
+func (e *originEdit) tryAsItIs(ctx context.Context) trialResult {
+	e.trial.isUnedited = len(e.edits) > 0
+	e.trial.addLandingPages(ctx)
+	return e.trial.run(ctx)
+}
+
+// applyAndTry applies the changes, and undoes them unless the trial passes.
+func (e *originEdit) applyAndTry(ctx context.Context) (trialResult, error) {
+	e.trial.addLandingPages(ctx)
+	e.trial.record(ctx)
+	if err := e.apply(ctx); err != nil {
+		return trialResult{}, err
+	}
+	result := e.trial.run(ctx)
+	if len(result.faults) > 0 || ctx.Err() != nil {
+		return result, errors.Join(ctx.Err(), e.undo(ctx))
+	}
+	return result, nil
+}
+
 func (e *originEdit) undo(ctx context.Context) error {
 	ctx = context.WithoutCancel(ctx)
 	if err := e.writeStage(ctx, stageOriginal); err != nil {
@@ -113,9 +138,17 @@ func (w *wizard) editWebServer() error {
 	if serve == nil || w.move != nil || w.parsed.Node.AnnounceOnly {
 		return nil
 	}
-	e, err := planOriginEdit(w.ctx, *serve)
+	a := findAudience(w.parsed, serve.Farm)
+	domains, _ := parseDomains(w.opt.Domains) // a later step reports an error
+	a.names = append(a.names, domains...)
+	e, err := planOriginEdit(w.ctx, *serve, a)
 	switch {
-	case e == nil, err == nil && len(e.edits) == 0:
+	case e == nil, err == nil && len(e.edits) == 0 && w.opt.DryRun:
+		return nil
+	case err == nil && len(e.edits) == 0:
+		if result := e.tryAsItIs(w.ctx); len(result.faults) > 0 {
+			return fmt.Errorf("setup: nothing was changed, because %s fails the trial:%s", e.serverName, result.describeFaults())
+		}
 		return nil
 	case errors.Is(err, errInContainer), err != nil && w.opt.DryRun:
 		fmt.Fprintf(w.out, "\nwarning: %s takes every visitor for this host, unless it has these lines; %v:\n%s\n",
@@ -133,11 +166,21 @@ func (w *wizard) editWebServer() error {
 	if answer, err := w.prompt("Apply them?", "yes"); err != nil || !slices.Contains([]string{"", "y", "yes"}, strings.ToLower(answer)) {
 		return fmt.Errorf("setup: nothing was changed: make the changes above in %s, and repeat this command", e.serverName)
 	}
-	if err := w.env.GuardMove(w.ctx, e.apply); err != nil {
+	var result trialResult
+	err = w.env.GuardMove(w.ctx, func(ctx context.Context) (err error) {
+		result, err = e.applyAndTry(ctx)
+		return err
+	})
+	if err != nil {
 		return fmt.Errorf("setup: nothing was changed, because %s could not be edited: %w\n"+
 			"Make the changes above by hand, reload it, and repeat this command", e.serverName, err)
 	}
-	fmt.Fprintf(w.out, "Edited and reloaded %s.\n", e.serverName)
+	if len(result.faults) > 0 {
+		return fmt.Errorf("setup: the changes to %s were undone, because with them:%s\n"+
+			"Then repeat this command. If you want a page to close or open, first make the changes above by hand",
+			e.serverName, result.describeFaults())
+	}
+	fmt.Fprintf(w.out, "Edited and reloaded %s. %s\n", e.serverName, result.describePass())
 	w.originEdits = append(w.originEdits, e)
 	return nil
 }
@@ -147,37 +190,55 @@ func formatEditCommand(serve config.Serve) string {
 	return "backhand setup --origin " + human.ShellWord(serve.Origin.String()) + " --farm " + human.ShellWord(serve.Farm)
 }
 
-// CheckWebServers tests for 'backhand doctor' whether each local nginx or Apache passes on the
-// visitor's address, scheme and host name.
+// CheckWebServers runs the trial of each local nginx or Apache for 'backhand doctor'.
 func CheckWebServers(ctx context.Context, cfg *config.Config) (results []doctor.Result) {
 	if cfg.Node.AnnounceOnly { // its web server gets no request from this host
 		return nil
 	}
 	for _, serve := range cfg.Serve {
-		e, err := planOriginEdit(ctx, serve)
+		e, err := planOriginEdit(ctx, serve, findAudience(cfg, serve.Farm))
 		if e == nil {
 			continue
 		}
-		server := fmt.Sprintf("%s at %v", e.serverName, serve.Origin)
-		r := doctor.Result{Check: "visitor", State: doctor.Fail, Text: server + " may take every visitor for this host"}
+		report := func(state doctor.State, text, remedy string) {
+			text = fmt.Sprintf("%s at %v%s", e.serverName, serve.Origin, text)
+			results = append(results, doctor.Result{Check: "visitor", State: state, Text: text, Do: strings.Join(strings.Fields(remedy), " ")})
+		}
 		switch {
 		case errors.Is(err, errHiddenServer), errors.Is(err, errInContainer):
-			r.State, r.Text, r.Do = doctor.Note, server+" was not tested", err.Error()
+			report(doctor.Note, " was not tested", err.Error())
 		case err != nil:
-			r.Do = strings.Join(strings.Fields(err.Error()), " ") + "; see applications.md in the manual"
-		case len(e.edits) > 0:
-			r.Text = server + " does not pass on all of the visitor's address, scheme and host name"
-			r.Do = "to edit it, run: " + formatEditCommand(serve)
+			report(doctor.Fail, " may take every visitor for this host", err.Error()+"; see applications.md in the manual")
 		default:
-			r.State, r.Text = doctor.OK, server+" is configured to pass on the visitor's address, scheme and host name"
+			e.reportTrial(ctx, "to edit it, run: "+formatEditCommand(serve), report)
 		}
-		results = append(results, r)
 		if origin, _ := parseLocalOrigin(serve.Origin); origin.isOnAllAddresses() {
-			results = append(results, doctor.Result{
-				Check: "visitor", State: doctor.Note, Text: server + " also listens on this host's other addresses",
-				Do: "let it listen only on loopback, or clients can bypass the agents and forge their headers",
-			})
+			report(doctor.Note, " also listens on this host's other addresses",
+				"let it listen only on loopback, or clients can bypass the agents and forge their headers")
 		}
 	}
 	return results
+}
+
+// reportTrial reports what visitors get. Only requests decide whether the check passes or fails. They
+// cannot show what the application is told, so lines that are missing get a note.
+func (e *originEdit) reportTrial(ctx context.Context, editRemedy string, report func(state doctor.State, text, remedy string)) {
+	result := e.tryAsItIs(ctx)
+	for _, f := range result.faults {
+		if e.trial.isUnedited {
+			f.remedy = editRemedy
+		}
+		report(doctor.Fail, ": "+f.text, f.remedy)
+	}
+	switch {
+	case len(result.faults) > 0:
+	case e.trial.isUnedited:
+		report(doctor.Note, " lacks lines that pass on the visitor's address, scheme and host name", editRemedy)
+	case len(result.local) > 0:
+		report(doctor.Note, " shows "+human.List(result.local, maxListedPages)+" only to this host", "unless that is intended, "+closedRemedy)
+	case result.tried == 0:
+		report(doctor.Note, " was not tested", "it is too busy; try again later")
+	default:
+		report(doctor.OK, " passes a visitor's trial of "+result.describeCount(), "")
+	}
 }
