@@ -143,9 +143,12 @@ func (w *wizard) parseText(opts ...config.Option) error {
 		return append(entries, planned...), err
 	}
 	w.parsed, err = config.Parse(w.opt.ConfigPath, []byte(w.text), env, candidacy.Builtin(), append(opts, config.ForRun())...)
+	isUnchanged := w.original != nil && len(w.listChanges())+len(w.listNewIncludes()) == 0
+	if err == nil && !isUnchanged {
+		err = w.parsed.CheckNames() // the agent would refuse to reload the file
+	}
 	if list, ok := errors.AsType[*document.Errors](err); ok {
 		text := "setup: nothing was written, because the configuration would be invalid:"
-		isUnchanged := w.original != nil && len(w.listChanges())+len(w.listNewIncludes()) == 0
 		if isUnchanged {
 			text = "setup: nothing was changed, because the configuration has errors:"
 		} else if w.original != nil {

@@ -163,6 +163,7 @@ func TestRefusedChangesLeaveTheFiles(t *testing.T) {
 		{"does not list this host", listedHosts, Options{RemovePeers: []string{"203.0.113.201"}, AddPeers: add.AddPeers}, amendedHost{}},
 		{"use only --domain", listedHosts, Options{AddPeers: add.AddPeers, Balancer: true}, amendedHost{}},
 		{"would publish the private address 127.0.0.1", releasedFile, dns, amendedHost{}},
+		{"if other names are a public site", listedHosts + "[[route]]\npath = '/'\nfarm = 'web'\n", dns, amendedHost{}},
 		{"wrong token", listedHosts, dns, amendedHost{dnsErr: errors.New("wrong token")}},
 		{"the file was restored", listedHosts, dns, amendedHost{reloadErr: errors.New("no")}},
 		{"needs its key", listedHosts, Options{DNSProvider: cloudflare, Behind: cloudflare}, amendedHost{}},
