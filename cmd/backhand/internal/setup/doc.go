@@ -10,7 +10,8 @@
 //   - An existing configuration changes only where a flag asks for it, and only if the parsed result
 //     has the requested effect. Its comments stay.
 //   - A key file is never overwritten, and keys are never printed.
-//   - Each edit of a web server is printed, and undone if it fails. A move needs the user's approval.
+//   - Each edit of a web server is reported, and undone if it fails a trial with a visitor's requests.
+//     A move needs the user's approval.
 //   - Flags, signals and exit codes belong to the caller; see [Options] and [Env].
 //
 // # Files
@@ -22,4 +23,5 @@
 //	a changed file  config_text.go edits it, and wizard_verify.go compares it with original_file.go
 //	the web server  local_origin.go finds it, web_server_*.go and the files for nginx, Apache and
 //	                certbot edit it, and move_*.go move it
+//	its trial       site_paths.go finds the pages, and trial*.go request and judge them
 package setup
