@@ -27,7 +27,8 @@ func (r *Request) parseCookies() {
 		for rest != "" {
 			var pair string
 			pair, rest, _ = strings.Cut(rest, ";")
-			if pair = strings.TrimSpace(pair); pair != "" {
+			pair = strings.TrimSpace(pair)
+			if pair != "" {
 				r.cookieBuf = append(r.cookieBuf, requestCookie(pair))
 				r.mayHavePin = r.mayHavePin || strings.HasPrefix(pair, defaultCookieName)
 			}
