@@ -38,11 +38,12 @@ func (w *wizard) printCopySteps(old *config.Config) {
 	edits := w.listEditCommands()
 	printEdits := func() {
 		if len(edits) > 0 {
-			fmt.Fprintf(w.out, "Before that, let the web server there pass on the visitor:\n  %s\n", strings.Join(edits, " && "))
+			fmt.Fprintf(w.out, "\nOn each other host, first let its web server pass on the visitor:\n  %s\n", strings.Join(edits, " && "))
 		}
 	}
+	knowsNoOther := len(view.Rows) > 0 && len(cfg.Hosts)+len(cfg.Addresses.Shared)+len(alike)+len(unlike) == 0
 	switch {
-	case len(cfg.Hosts) == 1 && len(cfg.Gossip.Send) == 0, cfg.Gossip.Alone():
+	case len(cfg.Hosts) == 1 && len(cfg.Gossip.Send) == 0, cfg.Gossip.Alone(), knowsNoOther && len(w.config.Domains) > 0:
 	case w.opt.WatchOnly && len(alike) == 0:
 	case w.config.Origin != "" && (len(cfg.Route) == 0 || len(w.config.Domains) == 0):
 		fmt.Fprintf(w.out, "\nRepeat this command on each other host that runs the application. If the farm is new, then run\n"+
@@ -51,13 +52,13 @@ func (w *wizard) printCopySteps(old *config.Config) {
 		fmt.Fprintln(w.out, "\nThe files of this host do not fit the others. Repeat this command on each "+
 			"running host,\nand set up a new one with a --peer for each entry of hosts.")
 	case hasOwnAddress:
+		printEdits()
 		fmt.Fprintf(w.out, "\nCopy %s, the files that it includes and its secrets to %s.\n"+
 			"Then restore node.address there, and reload their agents.\n", w.opt.ConfigPath, recipients)
-		printEdits()
 	case !w.canUseService():
+		printEdits()
 		fmt.Fprintf(w.out, "\nCopy %s, the files that it includes, and its secrets (keys, acme.secret and dns.key, where they\n"+
 			"exist) to %s. Then start or reload their agents.\n", w.opt.ConfigPath, recipients)
-		printEdits()
 	default:
 		fmt.Fprintln(w.out)
 		if w.config.Origin != "" {

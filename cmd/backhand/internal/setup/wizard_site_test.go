@@ -15,6 +15,7 @@ import (
 	"backhand/agent"
 	"backhand/agent/config"
 	"backhand/proxy"
+	"backhand/status"
 )
 
 // startApplication returns the URL of a server that has only the given pages.
@@ -103,6 +104,20 @@ func TestSiteChangesKeepTheOtherRules(t *testing.T) {
 		cfg, err := h.load()
 		if err != nil || !strings.HasSuffix(out, "<nil>") || findOrigin(t, cfg, tc.url) != tc.want {
 			t.Errorf("%s: %v:\n%s\n%v", name, err, out, h.readFiles())
+		}
+	}
+}
+
+func TestNewSiteIsCopiedOnlyIfThereAreOtherHosts(t *testing.T) {
+	file := "cluster = 'web'\n[node]\naddress = '127.0.0.1:80'\n[gossip]\nsend = ['239.255.221.20:4445,0']\n" +
+		"[[listen]]\naddress = ':80'\n[[serve]]\nfarm = 'web'\norigin = '" + startApplication(t, "/") + "'\n[[route]]\nfarm = 'web'\npath = '/'\n"
+	rows := []status.Row{{Address: "127.0.0.1:80", Farm: "web", Self: true}, {Address: "10.58.4.2:80", Farm: "web"}}
+	for others := range 2 {
+		h := newAmendedHost(t, file)
+		h.view.Rows = rows[:1+others]
+		out, _ := h.run(siteOptions(startApplication(t, "/"), "wiki.test"))
+		if !strings.HasSuffix(out, "<nil>") || strings.Contains(out, "Copy ") != (others > 0) {
+			t.Errorf("with %d other hosts:\n%s", others, out)
 		}
 	}
 }
