@@ -117,6 +117,10 @@ var apacheSites = []trialSite{
 	{name: "only for its proxy", rules: "<Location />\nRequire local\n</Location>", refusal: "visitors lose http://example.com/,"},
 	{name: "only for its proxy in .htaccess", prepare: "echo 'Require ip 127.0.0.1' >/var/www/site/.htaccess", refusal: "visitors lose http://example.com/,"},
 	{name: "a redirect that ignores the agent", rules: apacheForce, refusal: "redirects http://example.com/login to HTTPS"},
+	{
+		name: "such a redirect for a query", refusal: "redirects http://example.com/login?do=in to HTTPS",
+		rules: strings.Replace(apacheForce, "RewriteRule", "RewriteCond %{QUERY_STRING} do=(in|out)\nRewriteRule", 1),
+	},
 	{name: "a page for a TLS port", rules: "<Location /internal>\nRequire env HTTPS\n</Location>", refusal: "visitors gain https://example.com/internal"},
 	{
 		name: "a proxy that cannot name private visitors", refusal: "shows visitors http://example.com/server-status",

@@ -52,8 +52,27 @@ func (t *nginxTree) listPaths(block nginxNode, dir string, depth int) (all []sit
 			paths = []string{inner}
 		case n.Name() == "if" && strings.Contains(args[0], "uri") && len(args) > 2:
 			paths = pathsMatching(strings.TrimSuffix(args[2], ")"), dir)
+		case n.Name() == "if" && len(args) > 2:
+			if m := nginxQueryVariable.FindStringSubmatch(args[0]); m != nil {
+				paths = withQueries([]string{dir}, m[1], strings.TrimSuffix(args[2], ")"))
+			}
 		}
 		all = slices.Concat(all, withSource(paths, t.locate(n)), t.listPaths(n, inner, depth+1))
+	}
+	return all
+}
+
+// nginxQueryVariable matches the variable of the query, or of the parameter in its first group.
+var nginxQueryVariable = regexp.MustCompile(`\$(?:args|query_string|arg_(\w+))$`)
+
+// withQueries returns the paths with a few queries that a regular expression probably matches. If
+// parameter is not "", the expression is for its value.
+func withQueries(paths []string, parameter, pattern string) (all []string) {
+	for _, example := range pathsMatching(pattern, "/") {
+		query := strings.TrimPrefix(parameter+"="+example[1:], "=")
+		for _, path := range paths {
+			all = append(all, path+"?"+query)
+		}
 	}
 	return all
 }
@@ -72,6 +91,7 @@ type apacheSite struct {
 	webSite
 	roots map[string]string // the directory for each prefix of a URL
 	files []sitePath        // in the file system
+	query string            // the pattern of a condition on the query, for the next RewriteRule
 }
 
 func listApacheSites(files configFiles, o localOrigin) (sites []webSite) {
@@ -165,8 +185,15 @@ func (s *apacheSite) scanLine(directive string, args []string, dir, source strin
 		paths, isInDir = []string{"/" + strings.ReplaceAll(last, "*", "x")}, true
 	case "<filesmatch":
 		paths, isInDir = pathsMatching(last, "/"), true
+	case "rewritecond":
+		if args[0] == "%{QUERY_STRING}" && len(args) > 1 {
+			s.query = strings.TrimLeft(args[1], "!=")
+		}
 	case "rewriterule":
 		paths, isInDir = pathsMatching(args[0], "/"), true
+		if s.query != "" {
+			paths, s.query = append(paths, withQueries(paths, "", s.query)...), ""
+		}
 	}
 	for _, p := range withSource(paths, source) {
 		if isInDir && dir != "" {
@@ -215,8 +242,12 @@ func readAccessFile(file string) string {
 // lookaround matches the assertions of PCRE that package regexp lacks.
 var lookaround = regexp.MustCompile(`\(\?<?[=!](?:[^()]|\([^()]*\))*\)`)
 
+// looseDot matches the unescaped dot of a file's name.
+var looseDot = regexp.MustCompile(`(\w)\.(\w)`)
+
 // pathsMatching returns a few paths below dir that a regular expression probably matches.
 func pathsMatching(pattern, dir string) (paths []string) {
+	pattern = looseDot.ReplaceAllString(pattern, `$1\.$2`)
 	re, err := syntax.Parse(lookaround.ReplaceAllString(pattern, ""), syntax.Perl)
 	if err != nil {
 		return nil

@@ -53,13 +53,15 @@ func TestTrialPages(t *testing.T) {
 	for _, tt := range []struct{ server, text, want string }{
 		{
 			"nginx", `http { server { listen 81; location /other {} } server { listen 8080; location =/a {} location @b {} }
-			server { listen 8080; server_name b.test c.test; location ^~ /c { location ~* \.d$ {} } if ($uri ~ "^/e") {} } }`,
-			"a.test/ c.test/ a.test/a c.test/c c.test/c/x.d c.test/e",
+			server { listen 8080; server_name b.test c.test; location ^~ /c { location ~* \.d$ {} } if ($uri ~ "^/e") {}
+			if ($arg_do = login) {} } }`,
+			"a.test/ c.test/ a.test/a c.test/c c.test/c/x.d c.test/e c.test/?do=login",
 		},
 		{
 			"apache2", "<Location /status>\n<VirtualHost *:81>\n<Location /other>\n</VirtualHost>\n<VirtualHost *:8080>\nServerName https://c.test:443\n" +
-				"DocumentRoot " + root + "\n<Directory " + root + "/a>\n<Files b>\n</Directory>\nRewriteCond %{REQUEST_URI} ^/c\n</VirtualHost>",
-			"c.test/ a.test/ c.test/c c.test/a/ c.test/a/b c.test/shop/ c.test/shop/pay c.test/shop/a.txt c.test/status",
+				"DocumentRoot " + root + "\n<Directory " + root + "/a>\n<Files b>\n</Directory>\nRewriteCond %{REQUEST_URI} ^/c\n" +
+				"RewriteCond %{QUERY_STRING} do=(log|admin)\nRewriteRule ^/doku.php -\n</VirtualHost>",
+			"c.test/ a.test/ c.test/c c.test/doku.php c.test/doku.php?do=log c.test/doku.php?do=admin c.test/a/ c.test/a/b c.test/shop/ c.test/shop/pay c.test/shop/a.txt c.test/status",
 		},
 	} {
 		var got []string

@@ -54,7 +54,7 @@ type insider struct {
 
 // trialPage is a URL without its scheme, and what the trial has found there.
 type trialPage struct {
-	host, path string
+	host, path string // path may have a query
 	source     string // the file and line that name it, or ""
 	isHome     bool   // its site is closed without it
 	isRouted   bool   // the agent gets requests for its host
@@ -78,7 +78,7 @@ type trialFault struct{ text, remedy string }
 
 const (
 	ruleRemedy   = "change that rule on the scheme or port by hand"
-	closedRemedy = "remove the rule that admits only this host, and let the server listen only on loopback instead"
+	closedRemedy = "if that site is meant to be public, replace the rule that admits only this host by listening only on loopback"
 )
 
 // record requests each page before the edit. It does so twice, to recognize a flaky page.
@@ -271,7 +271,12 @@ func (t *visitorTrial) asVisitor(p *trialPage, scheme string, visitor netip.Addr
 	return visit{server: t.origin, page: p, scheme: scheme, forwardedFor: visitor.String()}
 }
 
-func (p *trialPage) target() string { return (&url.URL{Path: p.path}).EscapedPath() }
+func (p *trialPage) requestURL() *url.URL {
+	path, query, _ := strings.Cut(p.path, "?")
+	return &url.URL{Path: path, RawQuery: (&url.URL{Path: query}).EscapedPath()}
+}
+
+func (p *trialPage) target() string { return p.requestURL().RequestURI() }
 
 func (p *trialPage) url(scheme string) string { return scheme + "://" + p.host + p.target() }
 

@@ -9,7 +9,6 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
-	"net/url"
 	"strings"
 	"syscall"
 	"time"
@@ -115,7 +114,7 @@ func (v visit) sendOnce(ctx context.Context) response {
 	}
 	limited, cancel := context.WithTimeout(ctx, visitTimeout)
 	defer cancel()
-	res, err := fetchWithHeader(limited, cfg, &url.URL{Path: v.page.path}, header)
+	res, err := fetchWithHeader(limited, cfg, v.page.requestURL(), header)
 	switch {
 	case ctx.Err() != nil && err != nil:
 		return response{}

@@ -177,7 +177,7 @@ func (w *wizard) editWebServer() error {
 	}
 	if len(result.faults) > 0 {
 		return fmt.Errorf("setup: the changes to %s were undone, because with them:%s\n"+
-			"Then repeat this command. If you want a page to close or open, first make the changes above by hand",
+			"Then repeat this command. If the page is meant to be private, or to open, instead make the\nprinted changes by hand first",
 			e.serverName, result.describeFaults())
 	}
 	fmt.Fprintf(w.out, "Edited and reloaded %s. %s\n", e.serverName, result.describePass())
@@ -235,7 +235,7 @@ func (e *originEdit) reportTrial(ctx context.Context, editRemedy string, report 
 	case e.trial.isUnedited:
 		report(doctor.Note, " lacks lines that pass on the visitor's address, scheme and host name", editRemedy)
 	case len(result.local) > 0:
-		report(doctor.Note, " shows "+human.List(result.local, maxListedPages)+" only to this host", "unless that is intended, "+closedRemedy)
+		report(doctor.Note, " shows "+human.List(result.local, maxListedPages)+" only to this host", closedRemedy)
 	case result.tried == 0:
 		report(doctor.Note, " was not tested", "it is too busy; try again later")
 	default:
