@@ -81,5 +81,5 @@ func (p *parser) describeNameChoice(by int, names []string, originFarm string) s
 	} else {
 		open = "add inherit = false to that route, which drops all rules that it inherits"
 	}
-	return "if visitors use no other name, " + closed + "; if other names are a public site, list them in host, or " + open
+	return "if visitors use no other name, " + closed + "; if other names are a public site, " + open
 }
