@@ -108,7 +108,7 @@ func TestCookieBesideTheSessionIsNotHidden(t *testing.T) {
 		first := b.visit("/", moodleSession, cart)
 		s.stop(first)
 		b.visit("/")
-		for _, name := range strings.Fields(allServers) {
+		for name := range strings.FieldsSeq(allServers) {
 			s.stop(name)
 		}
 		s.start(first)
