@@ -86,6 +86,8 @@ func TestMemberNeverGetsBackASessionThatHasLeftIt(t *testing.T) {
 				standIn := b.visit("/")
 				s.start(owner)
 				s.pass(time.Minute)
+				s.newBrowser().servers("/") // shows that it works again
+				s.pass(time.Second)
 				b.visit("/")
 				hasCookie := strings.Contains(b.last.Header.Get("Got-Cookie"), name)
 				if isBack := slices.Contains(visited, standIn); isBack != (move == 3) || hasCookie == isBack {
@@ -276,13 +278,20 @@ func TestFileAvoidsAnOwnerThatAcceptsNoConnection(t *testing.T) {
 	inSessionLab(t, func(t *testing.T, s *sessionLab) {
 		b := s.newBrowser()
 		owner := b.visit("/", moodleSession)
+		s.front.SetSite(s.webSite("auto")) // byRandom may draw an unreachable member
 		s.stop(owner)
 		s.pass(time.Second)
 		s.net.SetBlackholed(s.addrs[owner], true)
-		b.visit("/a.css")
-		begun := time.Now()
-		if got := b.visit("/b.css"); got == owner || time.Since(begun) > time.Second/10 {
-			t.Errorf("a file of a session on %s reaches %s after %v", owner, got, time.Since(begun))
+		var times []time.Duration
+		for range 10 {
+			begun := time.Now()
+			if got := b.visit("/a.css"); got == owner || b.last.StatusCode != http.StatusOK {
+				t.Fatalf("a file of a session on %s gets %q", owner, got)
+			}
+			times = append(times, time.Since(begun).Round(time.Second))
+		}
+		if slices.Max(times[2:]) > 0 { // the first ones discover it
+			t.Errorf("the files take %v", times)
 		}
 	})
 }

@@ -109,7 +109,7 @@ func TestSiteChangesKeepTheOtherRules(t *testing.T) {
 }
 
 func TestNewSiteIsCopiedOnlyIfThereAreOtherHosts(t *testing.T) {
-	file := "cluster = 'web'\n[node]\naddress = '127.0.0.1:80'\n[gossip]\nsend = ['239.255.221.20:4445,0']\n" +
+	file := "cluster = 'web'\n[node]\naddress = '127.0.0.1:80'\n[gossip]\nsend = ['239.255.221.20:4445,0']\naccept = ['10.58.4.0/24']\n" +
 		"[[listen]]\naddress = ':80'\n[[serve]]\nfarm = 'web'\norigin = '" + startApplication(t, "/") + "'\n[[route]]\nfarm = 'web'\npath = '/'\n"
 	rows := []status.Row{{Address: "127.0.0.1:80", Farm: "web", Self: true}, {Address: "10.58.4.2:80", Farm: "web"}}
 	for others := range 2 {
