@@ -57,6 +57,9 @@ func (x *exchange) checkStandIn(d *decision, last error) error {
 		return nil
 	case isAway:
 		return errOwnerIsAway
+	case last == errRetryStatus && !w.wasLost: // retry_on repeats it at the owner
+		x.unreached.closed++
+		return errOwnerIsAway
 	}
 	return last
 }

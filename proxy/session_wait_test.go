@@ -167,8 +167,31 @@ func TestRetriedStatusMovesNoSession(t *testing.T) {
 		b := s.newBrowser()
 		owner := b.visit("/", moodleSession)
 		s.statuses.Store(owner, http.StatusBadGateway)
-		if got := b.visit("/"); got != owner {
-			t.Errorf("a session on %s reaches %s", owner, got)
+		begun := time.Now()
+		if got := b.visit("/"); got != owner || time.Since(begun).Round(time.Second) != ownerLossPause {
+			t.Errorf("a session on %s reaches %s in %v", owner, got, time.Since(begun))
+		}
+		time.AfterFunc(ownerLossPause/2, func() { s.statuses.Delete(owner) })
+		if got := b.visit("/"); got != owner || b.last.StatusCode != http.StatusOK {
+			t.Errorf("after a short fault, a session on %s gets %d from %s", owner, b.last.StatusCode, got)
+		}
+	})
+}
+
+// After a fault of all members, the one that returns first must not take the others' sessions.
+func TestSessionTriesNoMemberWhileAllAreDown(t *testing.T) {
+	inSessionLab(t, func(t *testing.T, s *sessionLab) {
+		b := s.newBrowser()
+		owner := b.visit("/", moodleSession)
+		s.stop(owner) // the others work again, which their checks have yet to show
+		down := node.Standing{Down: true}
+		for range 20 {
+			s.setView("front", nil, map[string]node.Standing{"w1": down, "w2": down, "w3": down})
+			begun := time.Now()
+			if got := b.visit("/"); b.last.StatusCode < 500 || time.Since(begun) > time.Second {
+				t.Fatalf("a session on %s gets %d from %q after %v", owner, b.last.StatusCode, got, time.Since(begun))
+			}
+			time.Sleep(time.Second)
 		}
 	})
 }
