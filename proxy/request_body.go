@@ -11,6 +11,7 @@ import (
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/codec/h2c"
 	"backhand/proxy/internal/codec/socket"
+	"backhand/proxy/internal/message/classify"
 	"backhand/proxy/internal/message/failure"
 	"backhand/proxy/internal/message/headers"
 	"backhand/proxy/internal/message/spool"
@@ -39,6 +40,7 @@ type requestBody struct {
 	spooled       *spool.File    // the beginning of a buffered body; may be nil
 	bytesRead     int64          // from the client, without bytesInParts
 	bytesInParts  int64          // accepted by a member; see sendPart
+	partCookies   []h1.Field     // see runPart
 	idleFor       time.Duration  // for how long readIntoMemory has waited in vain
 	err           error          // ended the reading; io.EOF on success
 }
@@ -65,6 +67,9 @@ func (b *requestBody) prefetch() error {
 	case !b.clientSending:
 		return nil
 	case x.req.Framing == h1.FramingChunked:
+		if x.hop == nil && !x.streamsRequest && !x.isDuplex() && x.streaming() == classify.StreamByDefault {
+			return b.awaitBulkBody()
+		}
 		return b.awaitShortBody()
 	case x.req.Length > maxReplayBytes:
 		return nil
@@ -145,6 +150,8 @@ const (
 	// shortBodyTimeout covers a round trip and a delayed ACK. It also delays the start of a duplex
 	// stream that isDuplex does not recognise.
 	shortBodyTimeout = 300 * time.Millisecond
+	// maxIncrementalDelay bounds the wait for an incremental body that keeps arriving in bulk.
+	maxIncrementalDelay = 5 * time.Second
 	// hopBodyTimeout applies after a hop, where the front has waited already.
 	hopBodyTimeout = 2 * time.Millisecond
 )
@@ -162,7 +169,9 @@ func (b *requestBody) awaitShortBody() error {
 	default:
 		x.downstream.setBodyDeadline(time.Now().Add(shortBodyTimeout))
 	}
-	b.buf = socket.NewBuffer(initialBodyBuffer)
+	if b.buf == nil {
+		b.buf = socket.NewBuffer(initialBodyBuffer)
+	}
 	for b.err == nil && b.buf.Len() < maxReplayBytes {
 		if len(b.buf.Space()) == 0 {
 			b.buf = b.buf.Grown(maxReplayBytes)

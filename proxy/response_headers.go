@@ -1,6 +1,8 @@
 package proxy
 
 import (
+	"slices"
+
 	"backhand/proxy/errorpage"
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/message/failure"
@@ -34,6 +36,9 @@ func (x *exchange) sendHeader(source filter.Source, page *errorpage.Page) (filte
 		}
 		x.outcome.IsFile = x.purpose().IsFile(x.res.Value(h1.ContentType))
 		via = x.responseVia()
+		if x.body.partCookies != nil {
+			x.res.Fields = slices.Concat(x.body.partCookies, x.res.Fields)
+		}
 		x.rewriteResponseURLs()
 	}
 	if source == filter.FromMember || x.reason == failure.RouteRedirect {

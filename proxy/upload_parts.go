@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"backhand/proxy/h1"
+	"backhand/proxy/internal/message/classify"
 	"backhand/proxy/internal/message/headers"
 )
 
@@ -13,29 +14,12 @@ import (
 // be sent as several that each have a length, which every server reads. The server rejects a wrong
 // offset, so no failure of a part can lose or repeat data unnoticed.
 
-// maxPartBytes is the size at which a part is sent although the client has not paused.
-const maxPartBytes = 16 << 20
-
-// canSendInParts reports whether a request of a resumable upload appends to it, and has no header
-// that holds only for the whole body.
-func canSendInParts(req *h1.Request) bool {
-	for _, name := range []string{
-		"Content-Encoding", "Content-Digest", "Content-MD5", "Upload-Checksum", "Signature-Input", "Trailer",
-	} {
-		if _, has := req.Lookup(name); has {
-			return false
-		}
-	}
-	override, _ := req.Lookup("X-HTTP-Method-Override") // Java's HttpURLConnection lacks PATCH
-	_, hasOffset := uploadOffset(req)
-	return hasOffset && (req.MethodID == h1.MethodPatch || string(override) == "PATCH")
-}
-
-func uploadOffset(req *h1.Request) (offset uint64, ok bool) {
-	value, _ := req.Lookup("Upload-Offset")
-	offset, err := strconv.ParseUint(headers.UnsafeString(value), 10, 62)
-	return offset, err == nil
-}
+const (
+	// maxPartBytes is the size at which a part is sent although the client has not paused.
+	maxPartBytes = 16 << 20
+	// maxPartCookies is how many of the newest cookies of the parts reach the client.
+	maxPartCookies = 8
+)
 
 // sendPart sends b.spooled as a request of its own, if b.sendsParts is set. If a member accepts it,
 // the client's request is changed to begin after it. Otherwise the body is buffered whole from then
@@ -45,14 +29,14 @@ func (b *requestBody) sendPart() (isAccepted bool) {
 	if !b.sendsParts || size == 0 {
 		return false
 	}
-	b.sendsParts = x.newPartExchange().runPart()
+	b.sendsParts = x.newPartExchange().runPart(&b.partCookies)
 	if !b.sendsParts {
 		return false
 	}
 	b.spooled.Close()
 	b.bytesRead -= size
 	b.bytesInParts += size
-	offset, _ := uploadOffset(&x.req)
+	offset, _ := classify.UploadOffset(&x.req)
 	for i := range x.req.Fields {
 		switch f := &x.req.Fields[i]; {
 		case headers.EqualFold(f.Name, "upload-offset"):
@@ -85,8 +69,9 @@ func (x *exchange) newPartExchange() *exchange {
 	return part
 }
 
-// runPart sends the request, discards the response, and reports whether it was a success.
-func (x *exchange) runPart() (isAccepted bool) {
+// runPart sends the request, and reports whether it was a success. Of the response, it keeps only
+// the cookies, which the client gets with the last one.
+func (x *exchange) runPart(cookies *[]h1.Field) (isAccepted bool) {
 	defer func() {
 		x.timeouts.stopWatch()
 		x.releaseRetryBudget()
@@ -97,6 +82,12 @@ func (x *exchange) runPart() (isAccepted bool) {
 	}
 	x.status = x.res.Status
 	_, hasOffset := x.res.Lookup("Upload-Offset")
+	for _, f := range x.res.Fields {
+		if f.ID == h1.SetCookie {
+			*cookies = append(*cookies, h1.Field{Name: []byte("Set-Cookie"), Value: slices.Clone(f.Value), ID: f.ID})
+		}
+	}
+	*cookies = (*cookies)[max(0, len(*cookies)-maxPartCookies):]
 	x.at.endWithoutBody()
 	return x.status/100 == 2 && (hasOffset || x.outcome.Forward == "") // not a maintenance page
 }

@@ -98,6 +98,8 @@ func TestUploadHasALengthWhileItFits(t *testing.T) {
 			{"POST", "/", "Upload-Complete: ?1", withLength, rejected}, // an offer, to any server
 			{"POST", "/", tusAppend, withLength, rejected},             // creates an upload
 			{"PATCH", "/", tusAppend + "Upload-Checksum: sha1 x", withLength, rejected},
+			{"PATCH", "/", tusAppend + "DPoP: x", withLength, rejected},
+			{"PATCH", "/", tusAppend + "Authorization: Digest nc=1", withLength, rejected},
 			{"POST", "/", "Incremental: ?0", withLength, rejected},
 			{"POST", "/", "Incremental: ?1;a=b", "length -1, read 300000", streamed},
 			{"POST", "/buffered", "Incremental: ?1", withLength, rejected},
@@ -108,6 +110,35 @@ func TestUploadHasALengthWhileItFits(t *testing.T) {
 					t.Errorf("%+v: got %q, want %q", tc, got, want)
 				}
 			}
+		}
+	})
+}
+
+func TestIncrementalUploadHasALengthIfItArrivesAtOnce(t *testing.T) {
+	inUploadLab(t, Settings{}, reportLength, func(t *testing.T, b *bufferLab) {
+		for pieces, want := range map[int]string{10: "200 length 1000000, read 1000000", 60: "200 length -1, read 6000000"} {
+			u := b.startUpload(t, "POST", "/", "Incremental: ?1")
+			for range pieces {
+				_, _ = u.Write(make([]byte, 100_000))
+				time.Sleep(100 * time.Millisecond)
+			}
+			if got := u.finish(); got != want {
+				t.Errorf("got %q, want %q", got, want)
+			}
+		}
+	})
+}
+
+func TestClientGetsTheCookiesOfAllParts(t *testing.T) {
+	serve := func(w http.ResponseWriter, r *http.Request) {
+		_, _ = io.Copy(io.Discard, r.Body)
+		w.Header().Set("Set-Cookie", "first="+fmt.Sprint(r.Header.Get("Upload-Offset") == "0"))
+	}
+	inUploadLab(t, Settings{}, serve, func(t *testing.T, b *bufferLab) {
+		req := newRequest(t, "PATCH", "/", io.MultiReader(bytes.NewReader(make([]byte, maxPartBytes+200_000))))
+		req.Header = http.Header{"Tus-Resumable": {"1.0.0"}, "Upload-Offset": {"0"}}
+		if res, _ := fetch(b.client, req); fmt.Sprint(res.Cookies()) != "[first=true first=false]" {
+			t.Errorf("got the cookies %v", res.Cookies())
 		}
 	})
 }

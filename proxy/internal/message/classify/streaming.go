@@ -3,6 +3,7 @@ package classify
 import (
 	"bytes"
 	"regexp"
+	"strconv"
 
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/message/headers"
@@ -64,4 +65,33 @@ func hasHeader(s *h1.Section, name, want string) bool {
 	value, ok := s.Lookup(name)
 	value, _, _ = bytes.Cut(value, []byte(";"))
 	return ok && (want == "" || headers.EqualFold(bytes.TrimSpace(value), want))
+}
+
+// CanSendInParts reports whether a request of a resumable upload appends to it, and has no header
+// that holds only for the whole body, or only once.
+func CanSendInParts(req *h1.Request) bool {
+	for _, name := range []string{
+		"Content-Encoding", "Content-Digest", "Content-MD5", "Upload-Checksum", "Signature-Input", "Trailer",
+		"DPoP", "Idempotency-Key",
+	} {
+		if _, has := req.Lookup(name); has {
+			return false
+		}
+	}
+	// The other schemes, such as Digest and OAuth 1, have a nonce or sign the request.
+	credentials, _ := req.Lookup("Authorization")
+	scheme, _, hasScheme := bytes.Cut(credentials, []byte(" "))
+	if hasScheme && !headers.EqualFold(scheme, "basic") && !headers.EqualFold(scheme, "bearer") && !headers.EqualFold(scheme, "token") {
+		return false
+	}
+	override, _ := req.Lookup("X-HTTP-Method-Override") // Java's HttpURLConnection lacks PATCH
+	_, hasOffset := UploadOffset(req)
+	return hasOffset && (req.MethodID == h1.MethodPatch || string(override) == "PATCH")
+}
+
+// UploadOffset returns the position at which a request of a resumable upload appends.
+func UploadOffset(req *h1.Request) (offset uint64, ok bool) {
+	value, _ := req.Lookup("Upload-Offset")
+	offset, err := strconv.ParseUint(headers.UnsafeString(value), 10, 62)
+	return offset, err == nil
 }
