@@ -26,6 +26,8 @@ type trialSite struct {
 	https  map[string]string
 	bodies map[string]string // over HTTPS
 	isDone bool              // setup has nothing to edit
+	// hasCron means that only the host gets /cron.php, which setup must name and never run.
+	hasCron bool
 
 	// If later is set, that script then breaks the site, and doctor must report the finding.
 	later, finding string
@@ -64,6 +66,7 @@ var (
 var nginxSites = []trialSite{
 	{name: "PHP and an application", rules: nginxPHP + nginxApp, bodies: seenByNginx},
 	{name: "local pages", rules: nginxLocal + `location /admin/ { allow 127.0.0.1; allow 203.0.113.64/26; deny all; } location ~ \.sql$ { deny all; }`},
+	{name: "a script for cron", rules: `location = /cron.php { allow 127.0.0.1; deny all; include fastcgi.conf; fastcgi_pass unix:/run/php/site.sock; }`, hasCron: true},
 	{name: "a hidden page", rules: `location /internal { if ($remote_addr != 127.0.0.1) { return 404; } }`},
 	{name: "an office's site", rules: `allow 127.0.0.1; allow 203.0.113.64/26; deny all;`},
 	{name: "a password for others", rules: `satisfy any; allow 127.0.0.1; deny all; auth_basic x; auth_basic_user_file /var/www/users;`},
@@ -106,6 +109,7 @@ var apacheSites = []trialSite{
 	{name: "PHP", bodies: seenByPHP, later: "cat >/var/www/site/.htaccess <<'END'\n" + apacheForce + "END", finding: "redirects http://example.com/login to HTTPS"},
 	{name: "an application", rules: apacheApp, bodies: map[string]string{"/app": "https example.com"}},
 	{name: "local pages", rules: "<Directory /var/www/site/admin>\nRequire ip 127.0.0.1 203.0.113.64/26\n</Directory>\n<Files *.sql>\nRequire local\n</Files>"},
+	{name: "a script for cron", rules: "<Files cron.php>\nRequire local\n</Files>", hasCron: true},
 	{name: "a local directory in .htaccess", prepare: "echo 'Require local' >/var/www/site/admin/.htaccess"},
 	{name: "an office's site", rules: "<Location />\nRequire local\nRequire ip 203.0.113.64/26\n</Location>"},
 	{name: "a list of proxies", prepare: `a2enmod -q remoteip; printf 'RemoteIPHeader X-Forwarded-For\nRemoteIPTrustedProxyList /var/www/cdn\n' >conf-enabled/cdn.conf`},
@@ -221,6 +225,13 @@ func (s trialSite) test(h *scratchHost) {
 		_, err := h.tryRun("curl -fs 127.0.0.1/backhand/ready", "")
 		return err
 	})
+	if s.hasCron {
+		h.run("backhand doctor --for 1s || true")
+		runs := h.run("cat /var/www/runs; curl -s -H Host:example.com 127.0.0.1:8080/cron.php; echo +; cat /var/www/runs")
+		if strings.Join(strings.Fields(runs), "") != "+x" || !strings.Contains(out, "example.com/cron.php") {
+			t.Errorf("the script's runs are %q after this output:\n%s", runs, out)
+		}
+	}
 	expect("visitors over HTTP", visitPages(h, "80", ""), direct)
 	if s.agent == localProxy {
 		expect("visitors of the proxy", visitPages(h, "80", "127.0.0.1"), direct)

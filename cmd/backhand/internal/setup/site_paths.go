@@ -57,7 +57,11 @@ func (t *nginxTree) listPaths(block nginxNode, dir string, depth int) (all []sit
 				paths = withQueries([]string{dir}, m[1], strings.TrimSuffix(args[2], ")"))
 			}
 		}
-		all = slices.Concat(all, withSource(paths, t.locate(n)), t.listPaths(n, inner, depth+1))
+		own := withSource(paths, t.locate(n))
+		if len(own) > 0 {
+			own[0].hasAllow = len(named(t.children(n), "allow")) > 0
+		}
+		all = slices.Concat(all, own, t.listPaths(n, inner, depth+1))
 	}
 	return all
 }
@@ -80,7 +84,7 @@ func withQueries(paths []string, parameter, pattern string) (all []string) {
 func withSource(paths []string, source string) (all []sitePath) {
 	for _, path := range paths {
 		if strings.HasPrefix(path, "/") {
-			all = append(all, sitePath{path, source})
+			all = append(all, sitePath{path: path, source: source})
 		}
 	}
 	return all
@@ -113,7 +117,7 @@ func listApacheSites(files configFiles, o localOrigin) (sites []webSite) {
 		for _, file := range slices.Concat(h.files, main.files) {
 			for _, prefix := range slices.Sorted(maps.Keys(h.roots)) {
 				if rest, ok := strings.CutPrefix(file.path, strings.TrimSuffix(h.roots[prefix], "/")+"/"); ok {
-					h.paths = append(h.paths, sitePath{strings.TrimSuffix(prefix, "/") + "/" + rest, file.source})
+					h.paths = append(h.paths, sitePath{strings.TrimSuffix(prefix, "/") + "/" + rest, file.source, file.hasAllow})
 				}
 			}
 		}
@@ -126,13 +130,33 @@ func listApacheSites(files configFiles, o localOrigin) (sites []webSite) {
 // apacheURICondition matches the pattern or text in a condition on the path.
 var apacheURICondition = regexp.MustCompile(`REQUEST_URI\}?"?\s+(?:[=!][=~]\s*)?(?:m#([^#]+)#|'([^']+)'|"?[!=]*([^\s"]+))`)
 
+var (
+	apacheSection = regexp.MustCompile(`^<(directory|location|files)`)
+	apacheAllow   = regexp.MustCompile(`(?i)^\s*(require\s+(local|ip|host)\b|allow\s+from\s+(\d|::|local))`)
+)
+
+// markAllow sets hasAllow for the paths from the given source.
+func (s *apacheSite) markAllow(source string) {
+	for _, paths := range [][]sitePath{s.paths, s.files} {
+		for i := range paths {
+			paths[i].hasAllow = paths[i].hasAllow || paths[i].source == source
+		}
+	}
+}
+
 // scan adds the paths in a file to s, and returns its virtual hosts at the origin. dir is the
 // directory of an .htaccess file.
 func (s *apacheSite) scan(text, name, dir string, o localOrigin) (hosts []*apacheSite) {
-	site := s
+	site, section := s, name // the source of the paths to which a line applies
 	for n, line := range slices.Collect(strings.Lines(text)) {
 		source := fmt.Sprintf("%s:%d", name, n+1)
-		switch directive, args := splitApacheLine(line); {
+		directive, args := splitApacheLine(line)
+		if apacheSection.MatchString(directive) {
+			section = source
+		}
+		switch {
+		case apacheAllow.MatchString(line):
+			site.markAllow(section)
 		case directive == "</virtualhost":
 			site = s
 		case directive == "</directory":
@@ -145,7 +169,7 @@ func (s *apacheSite) scan(text, name, dir string, o localOrigin) (hosts []*apach
 			}
 		case directive == "<directory" && args[0] != "~":
 			dir = strings.ReplaceAll(strings.TrimSuffix(args[0], "/"), "*", "x") + "/"
-			site.files = append(site.files, sitePath{dir, source})
+			site.files = append(site.files, sitePath{path: dir, source: source})
 		default:
 			site.scanLine(directive, args, dir, source)
 			if m := apacheURICondition.FindStringSubmatch(line); m != nil {
@@ -197,7 +221,7 @@ func (s *apacheSite) scanLine(directive string, args []string, dir, source strin
 	}
 	for _, p := range withSource(paths, source) {
 		if isInDir && dir != "" {
-			s.files = append(s.files, sitePath{dir + p.path[1:], source})
+			s.files = append(s.files, sitePath{path: dir + p.path[1:], source: source})
 		} else {
 			s.paths = append(s.paths, p)
 		}
@@ -218,7 +242,7 @@ func (s *apacheSite) scanAccessFiles() {
 	}
 	for _, file := range files[:min(len(files), maxFiles)] {
 		dir := filepath.Dir(file) + "/"
-		s.files = append(s.files, sitePath{dir, file})
+		s.files = append(s.files, sitePath{path: dir, source: file})
 		s.scan(readAccessFile(file), file, dir, localOrigin{})
 	}
 }

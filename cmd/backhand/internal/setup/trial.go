@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/netip"
@@ -58,8 +59,11 @@ type trialPage struct {
 	source     string // the file and line that name it, or ""
 	isHome     bool   // its site is closed without it
 	isRouted   bool   // the agent gets requests for its host
+	hasAllow   bool   // see sitePath
 
 	before map[string]sample // by scheme; nil without an edit
+	// outsider, if set, is an address that does not get the page, and takes the visitor's place.
+	outsider netip.Addr
 
 	isTried  bool
 	isOpen   bool // a visitor gets it
@@ -85,10 +89,15 @@ const (
 func (t *visitorTrial) record(ctx context.Context) {
 	t.forEachPage(ctx, func(ctx context.Context, p *trialPage) {
 		p.before = map[string]sample{}
+		if t.movedFrom == nil { // before a move, the server sees the visitor's address
+			t.findOutsider(ctx, p)
+		}
 		for _, scheme := range t.schemes {
 			v := t.asVisitor(p, scheme, t.visitor)
 			if t.movedFrom != nil {
 				v.server.URL, v.source = t.movedFrom, t.visitor
+			} else if p.outsider.IsValid() {
+				v = t.asOtherHost(p, scheme, p.outsider)
 			}
 			a := v.send(ctx)
 			if a.kind == unknown {
@@ -106,6 +115,17 @@ func (t *visitorTrial) record(ctx context.Context) {
 	})
 }
 
+// findOutsider sets p.outsider if the server keeps the page, but not its site, from another host.
+// The page is then never requested as this host, since it may be a script that only cron should run.
+func (t *visitorTrial) findOutsider(ctx context.Context, p *trialPage) {
+	for i := 0; i < len(t.sources) && !p.isHome && !p.outsider.IsValid(); i++ {
+		request := func(p *trialPage) responseKind { return t.asOtherHost(p, t.schemes[0], t.sources[i]).send(ctx).kind }
+		if kind := request(p); kind >= refused && kind <= locked && request(&trialPage{host: p.host, path: "/"}) > locked {
+			p.outsider, p.isLocal = t.sources[i], p.hasAllow
+		}
+	}
+}
+
 // trialResult is what visitors get from a web server.
 type trialResult struct {
 	faults       []trialFault
@@ -116,6 +136,9 @@ type trialResult struct {
 // run requests each page, and compares it with the record if there is one.
 func (t *visitorTrial) run(ctx context.Context) (r trialResult) {
 	t.forEachPage(ctx, func(ctx context.Context, p *trialPage) {
+		if p.before == nil {
+			t.findOutsider(ctx, p)
+		}
 		for _, scheme := range t.schemes {
 			if p.fault == nil {
 				p.fault = t.judge(ctx, p, scheme)
@@ -175,7 +198,7 @@ func (t *visitorTrial) forEachPage(ctx context.Context, f func(context.Context, 
 }
 
 func (t *visitorTrial) judge(ctx context.Context, p *trialPage, scheme string) *trialFault {
-	v := t.asVisitor(p, scheme, t.visitor)
+	v := t.asVisitor(p, scheme, cmp.Or(p.outsider, t.visitor))
 	now := v.send(ctx)
 	if now.kind == unknown {
 		return nil
@@ -187,7 +210,7 @@ func (t *visitorTrial) judge(ctx context.Context, p *trialPage, scheme string) *
 	case now.kind == looping && p.isRouted && v.isSteady(ctx, now):
 		return p.faultf(t.server.loopRemedy, "it redirects %s to HTTPS, which would never end behind a front", p.url("http"))
 	case before.kind != redirected && now.exceeds(before.response) && v.isSteady(ctx, now):
-		return p.faultf(ruleRemedy, "visitors gain %s, which gives %v instead of %v", p.url(scheme), now, before)
+		return cmp.Or(t.findLeak(ctx, v), p.faultf(ruleRemedy, "visitors gain %s, which gives %v instead of %v", p.url(scheme), now, before))
 	case now.kind == failed && p.before == nil && scheme != t.schemes[0]:
 		if plain := t.asVisitor(p, t.schemes[0], t.visitor); plain.showsMore(ctx, v, isLoss) {
 			return p.faultf(ruleRemedy, "%s gives %v, but works over HTTP", p.url(scheme), now)
@@ -252,11 +275,11 @@ func (t *visitorTrial) findLeak(ctx context.Context, v visit) *trialFault {
 		return nil
 	}
 	for _, source := range t.sources {
+		if p.outsider.IsValid() && source != p.outsider {
+			continue
+		}
 		leaks := func(p *trialPage) bool {
-			forwarded := t.asVisitor(p, v.scheme, source)
-			direct := forwarded
-			direct.source = source
-			return forwarded.showsMore(ctx, direct, response.exceeds)
+			return t.asVisitor(p, v.scheme, source).showsMore(ctx, t.asOtherHost(p, v.scheme, source), response.exceeds)
 		}
 		// A whole site may refuse connections that bypass the agent.
 		if leaks(p) && (t.isUnedited || !leaks(&trialPage{host: p.host, path: "/"})) {
@@ -269,6 +292,13 @@ func (t *visitorTrial) findLeak(ctx context.Context, v visit) *trialFault {
 
 func (t *visitorTrial) asVisitor(p *trialPage, scheme string, visitor netip.Addr) visit {
 	return visit{server: t.origin, page: p, scheme: scheme, forwardedFor: visitor.String()}
+}
+
+// asOtherHost returns a visit that comes from the visitor's own address, and not from the agent's.
+func (t *visitorTrial) asOtherHost(p *trialPage, scheme string, visitor netip.Addr) visit {
+	v := t.asVisitor(p, scheme, visitor)
+	v.source = visitor
+	return v
 }
 
 func (p *trialPage) requestURL() *url.URL {

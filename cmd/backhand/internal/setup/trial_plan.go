@@ -28,7 +28,10 @@ type webSite struct {
 	paths  []sitePath
 }
 
-type sitePath struct{ path, source string }
+type sitePath struct {
+	path, source string
+	hasAllow     bool // its block admits certain addresses, so setup names it if strangers are refused
+}
 
 // audience describes who reaches a web server through the agent.
 type audience struct {
@@ -139,7 +142,7 @@ func listTrialPages(sites []webSite, routed []string) (all []*trialPage) {
 			if !listed[key{host, path}] && len(all) < maxTrialPages {
 				listed[key{host, path}] = true
 				all = append(all, &trialPage{
-					host: host, path: path, source: p.source,
+					host: host, path: path, source: p.source, hasAllow: p.hasAllow,
 					isHome: p.path == "/" && !isLocalName(host), isRouted: len(routed) == 0 || slices.Contains(routed, host),
 				})
 			}
@@ -154,7 +157,7 @@ func listTrialPages(sites []webSite, routed []string) (all []*trialPage) {
 		names := slices.DeleteFunc(slices.Clone(routed), func(name string) bool { return !matchesAnyName(s.names, name) })
 		names = slices.Concat(names, siteHosts(s.names), unclaimed, []string{unknownSiteName})
 		hosts, longest = append(hosts, names[0]), max(longest, len(s.paths))
-		add(names[0], sitePath{"/", s.source})
+		add(names[0], sitePath{path: "/", source: s.source})
 	}
 	for _, name := range routed {
 		add(name, sitePath{path: "/"})

@@ -7,6 +7,8 @@ for page in index.html internal login admin/users.html shop/index.html data.sql;
 echo '<?php echo "$_SERVER[REMOTE_ADDR] ", $_SERVER["HTTPS"] ?? "off";' >whoami.php
 echo '<?php http_response_code(rand(0, 2) ? 200 : 500); echo rand();' >flaky.php
 echo '<?php echo @$_SERVER["HTTP_X_FORWARDED_PROTO"], " ", @$_SERVER["HTTP_X_FORWARDED_HOST"];' >/var/www/app.php
+echo '<?php file_put_contents("/var/www/runs", "x", FILE_APPEND);' >cron.php
+install -m 666 /dev/null /var/www/runs
 echo 'joe:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ=' >/var/www/users
 echo 198.51.100.0/24 >/var/www/cdn
 setsid php -S 127.0.0.1:9000 /var/www/app.php >/dev/null 2>&1 &
