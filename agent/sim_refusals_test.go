@@ -93,3 +93,18 @@ func TestGuardedSiteIsDownOnlyForItsUsers(t *testing.T) {
 		})
 	}
 }
+
+//ci:slow
+func TestRefusedClientsHideNoOutage(t *testing.T) {
+	lab.Long(t)
+	simulateQuietSite(t, 1, healthPage, func(s *notifiedSite) {
+		h, clients := s.members[0], s.newClients(40, 8)
+		s.browse(h, clients)
+		s.setRule(func(r *http.Request) int { return map[bool]int{true: 403}[r.Header.Get("X-Forwarded-For") != ""] })
+		s.browse(h, clients)
+		s.wantMessages(2*time.Minute, "turned away")
+		s.setRule(func(*http.Request) int { return 500 })
+		s.browse(h, clients)
+		s.wantMessages(2*time.Minute, "is down")
+	})
+}

@@ -19,7 +19,7 @@ const (
 	diagnosisShared      = "shared"
 	diagnosisOverload    = "overload"
 	diagnosisLimit       = "limit"
-	diagnosisRefusal     = "refusal"
+	DiagnosisRefusal     = "refusal"
 	diagnosisMaintenance = "maintenance"
 	diagnosisUnclear     = "unclear"
 )
@@ -161,11 +161,11 @@ func (cs *clusterStatus) followsOverload(f *farmStatus) bool {
 // refusalDiagnoses has the diagnoses of an outage of refused visitors, by [PageProblem.Reason].
 var refusalDiagnoses = map[string]diagnosis{
 	"400": {
-		diagnosisRefusal, "The application answers their requests with 400",
+		DiagnosisRefusal, "The application answers their requests with 400",
 		"read its log, and check that it accepts the site's name and trusts X-Forwarded-For from the agent",
 	},
 	"403": {
-		diagnosisRefusal, "The web server or the application answers their requests with 403",
+		DiagnosisRefusal, "The web server or the application answers their requests with 403",
 		"read its log, and check its rules for addresses",
 	},
 	"429": {
@@ -173,11 +173,11 @@ var refusalDiagnoses = map[string]diagnosis{
 		"check that the web server and the application read each visitor's address from X-Forwarded-For",
 	},
 	"allow": {
-		diagnosisRefusal, "A route's allow refuses visitors that were served before",
+		DiagnosisRefusal, "A route's allow refuses visitors that were served before",
 		"run backhand errors to see their addresses, and check allow and trusted_proxies",
 	},
 	"clients": {
-		diagnosisRefusal, "They connect to a member that accepts only requests from fronts",
+		DiagnosisRefusal, "They connect to a member that accepts only requests from fronts",
 		"point DNS or your proxy at a front, or set clients = true in that member's [[listen]]",
 	},
 }

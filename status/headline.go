@@ -170,7 +170,7 @@ func (cs *clusterStatus) describeOutage(o *outage) {
 	switch {
 	case o.diagnosis == diagnosisMaintenance:
 		headline = "Visitors of " + subject + " get a maintenance page"
-	case o.diagnosis == diagnosisLimit, o.diagnosis == diagnosisRefusal:
+	case o.diagnosis == diagnosisLimit, o.diagnosis == DiagnosisRefusal:
 		headline = "Most visitors of " + subject + " are turned away"
 	case !slices.ContainsFunc(o.causes, func(c *trackedCause) bool { return c.kind != causeHangingFarm }):
 		headline = "Requests to " + subject + " are hanging"

@@ -97,8 +97,12 @@ func (a *assessment) addCause(c status.Cause, v *status.View) {
 		a.cover(keyHosts)
 		a.cover(subjectKey(status.AlertFarm, c.Subject))
 		return
+	case c.Alert == status.AlertOutage && c.Diagnosis == status.DiagnosisRefusal:
+		// Clients can provoke refusals, so their message must not stand for one about failures.
+		next.key, next.ending = subjectKey(c.Diagnosis, c.Subject), "visitors of "+cmp.Or(site, c.Subject)+" are served again"
 	case c.Alert == status.AlertOutage:
 		next.ending = "the outage of " + cmp.Or(site, c.Subject) + " has ended"
+		a.cover(subjectKey(status.DiagnosisRefusal, c.Subject))
 		a.cover(subjectKey(status.AlertFarm, c.Subject))
 	case c.Alert == finding.Overload.Name:
 		a.cover(subjectKey(status.AlertFarm, c.Subject))
