@@ -127,7 +127,7 @@ var apacheSites = []trialSite{
 	},
 	{name: "a page for a TLS port", rules: "<Location /internal>\nRequire env HTTPS\n</Location>", refusal: "visitors gain https://example.com/internal"},
 	{
-		name: "a proxy that cannot name private visitors", refusal: "shows visitors http://example.com/server-status",
+		name: "a proxy that cannot name private visitors", refusal: "visitors gain http://example.com/server-status",
 		prepare: `a2enmod -q remoteip; printf 'RemoteIPHeader X-Forwarded-For\nRemoteIPTrustedProxy 127.0.0.1\n' >conf-enabled/cdn.conf`,
 	},
 }
@@ -186,7 +186,7 @@ func (s trialSite) start(h *scratchHost) (port string) {
 func visitPages(h *scratchHost, port, proxy string) string {
 	return h.run(fmt.Sprintf(`proxy=%s; for visitor in 203.0.113.9 203.0.113.77; do
 		for path in / /internal /login /admin/users.html /shop/ /data.sql /whoami.php /app /server-status /none; do
-			curl -s -m 20 -o /dev/null --retry 5 --retry-delay 1 --interface ${proxy:-$visitor} ${proxy:+-H X-Forwarded-For:$visitor} \
+			curl -s -m 20 -o /tmp/page --retry 5 --retry-delay 1 --interface ${proxy:-$visitor} ${proxy:+-H X-Forwarded-For:$visitor} \
 				-H Host:example.com -w "$visitor $path %%{http_code}\n" %v:%s$path || true
 		done; done`, proxy, h.Addr, port))
 }

@@ -82,6 +82,7 @@ type trialFault struct{ text, remedy string }
 
 const (
 	ruleRemedy   = "change that rule on the scheme or port by hand"
+	gainRemedy   = ruleRemedy + ", or let the server read the visitor's address; see applications.md in the manual"
 	closedRemedy = "if that site is meant to be public, replace the rule that admits only this host by listening only on loopback"
 )
 
@@ -210,7 +211,7 @@ func (t *visitorTrial) judge(ctx context.Context, p *trialPage, scheme string) *
 	case now.kind == looping && p.isRouted && v.isSteady(ctx, now):
 		return p.faultf(t.server.loopRemedy, "it redirects %s to HTTPS, which would never end behind a front", p.url("http"))
 	case before.kind != redirected && now.exceeds(before.response) && v.isSteady(ctx, now):
-		return cmp.Or(t.findLeak(ctx, v), p.faultf(ruleRemedy, "visitors gain %s, which gives %v instead of %v", p.url(scheme), now, before))
+		return p.faultf(gainRemedy, "visitors gain %s, which gives %v instead of %v", p.url(scheme), now, before)
 	case now.kind == failed && p.before == nil && scheme != t.schemes[0]:
 		if plain := t.asVisitor(p, t.schemes[0], t.visitor); plain.showsMore(ctx, v, isLoss) {
 			return p.faultf(ruleRemedy, "%s gives %v, but works over HTTP", p.url(scheme), now)
