@@ -188,7 +188,8 @@ func TestSessionTriesNoMemberWhileAllAreDown(t *testing.T) {
 		for range 20 {
 			s.setView("front", nil, map[string]node.Standing{"w1": down, "w2": down, "w3": down})
 			begun := time.Now()
-			if got := b.visit("/"); b.last.StatusCode < 500 || time.Since(begun) > time.Second {
+			got := b.visit("/")
+			if b.last.StatusCode < 500 || time.Since(begun) > time.Second {
 				t.Fatalf("a session on %s gets %d from %q after %v", owner, b.last.StatusCode, got, time.Since(begun))
 			}
 			time.Sleep(time.Second)
