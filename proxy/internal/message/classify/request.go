@@ -26,7 +26,7 @@ const (
 	Script                      // or a style sheet
 	Asset                       // another part of a page, such as an image or a font
 	Stream                      // a WebSocket or an event stream
-	LongPoll                    // of a well-known protocol
+	LongPoll                    // of a well-known protocol, or as a route declares
 )
 
 // Request is the classification of a request.
