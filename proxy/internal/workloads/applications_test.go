@@ -3,7 +3,6 @@
 package workloads
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"math"
@@ -36,7 +35,6 @@ func TestWorkloadGeneratedApplications(t *testing.T) {
 	})
 	first, last := selectSites(t, 12)
 	compareSites(t, first, last, 3, generateApplication, siteChecks{each: func(t *testing.T, w workload, c policyComparison) {
-		got := w.medianIfFarOff(t, c.got, c.averageBaselines())
 		w.leastConn, w.tuned = true, true
 		tuned := w.simulate(t, *workloadSeed)
 		mu.Lock()
@@ -45,20 +43,9 @@ func TestWorkloadGeneratedApplications(t *testing.T) {
 			if groups[name] == nil {
 				groups[name] = new(tunedComparison)
 			}
-			groups[name].add(got, c.averageBaselines(), tuned)
+			groups[name].add(c.got, c.averageBaselines(), tuned)
 		}
 	}})
-}
-
-// medianIfFarOff returns the median of three runs if the first is far slower than plain. Near
-// saturation, the order of goroutines can triple one site's latency, which would decide the mean.
-func (w workload) medianIfFarOff(t *testing.T, first, plain workloadResult) workloadResult {
-	if first.mean <= 1.5*plain.mean {
-		return first
-	}
-	runs := []workloadResult{first, w.simulate(t, *workloadSeed), w.simulate(t, *workloadSeed)}
-	slices.SortFunc(runs, func(a, b workloadResult) int { return cmp.Compare(a.mean, b.mean) })
-	return runs[1]
 }
 
 // tunedComparison sums the results of the default chain, and of plain and tuned least connections.

@@ -62,8 +62,7 @@ type siteChecks struct {
 const noLossLimits = -1
 
 // compareSites runs generated sites in parallel subtests. It limits the losses to least connections
-// to maxPercent of them or two, which a small sample can have by chance, and the gross losses to
-// one in 200.
+// to maxPercent of them, and the gross losses to one in 200.
 func compareSites(t *testing.T, first, last uint64, maxPercent int, generate func(uint64) (workload, string), checks siteChecks) {
 	var (
 		mu                                     sync.Mutex
@@ -119,7 +118,7 @@ func compareSites(t *testing.T, first, last uint64, maxPercent int, generate fun
 		if maxPercent == noLossLimits {
 			return
 		}
-		if limit := max((total*maxPercent+99)/100, 2); confirmed > limit {
+		if limit := (total*maxPercent + 99) / 100; confirmed > limit {
 			t.Errorf("%d confirmed losses, want at most %d", confirmed, limit)
 		}
 		if limit := (total + 199) / 200; gross > limit {
