@@ -113,6 +113,7 @@ var routeSettings = []routeSetting{
 	{key: "buffer", percent: 5, values: []string{"true", "false", `"request"`, `"response"`}},
 	{key: "hold", percent: 5, values: quoted("0s", "1ms")}, // requests for an empty farm wait that long
 	{key: "sticky", percent: 5, values: []string{"true", "false"}},
+	{key: "long_poll", percent: 5, values: []string{"true", "false"}},
 	{key: "retry_404", percent: 5, values: []string{"true", "false"}},
 	{key: "sitemap", percent: 3, values: quoted("/sitemap.xml")},
 	{key: "keep_copies", percent: 5, values: quoted("0s", "24h")},

@@ -39,7 +39,7 @@ func crawlAPI(c *simCluster, random *rand.Rand) float64 {
 }
 
 // The crawler's first calls leave a backlog in which everybody times out. If they passed for polls
-// afterwards, nobody would be served, because the site has no page that could close their gate.
+// afterwards, nobody would be served, because the site has no page that they could make late.
 //
 //ci:slow
 func TestCostlyCrawlerOnAnAPIIsNoLongPoll(t *testing.T) {

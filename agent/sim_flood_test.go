@@ -22,11 +22,12 @@ import (
 // floodedSite is a pool of workers on two cores, behind one agent or behind a front and a member.
 // Like PHP, it finishes a request whose client has left. Its long polls need no worker.
 type floodedSite struct {
-	workers      int
-	waste        float64 // the share of a core that each busy worker beyond the cores costs
-	page, search float64 // seconds of a core
-	pollTime     time.Duration
-	hasFront     bool
+	workers       int
+	waste         float64 // the share of a core that each busy worker beyond the cores costs
+	page, search  float64 // seconds of a core
+	pollTime      time.Duration
+	hasFront      bool
+	declaresPolls bool
 
 	*simCluster
 	seed              uint64
@@ -94,6 +95,9 @@ func (s *floodedSite) start(c *simCluster, seed uint64) {
 		s.entry = c.addHost("lb1")
 	}
 	s.entry.settings = routeToWeb + s.entry.settings
+	if s.declaresPolls {
+		s.entry.settings += "\n[[route]]\npath = '/poll'\nlong_poll = true\n"
+	}
 	s.entry.start()
 	time.Sleep(3 * time.Second)
 }
@@ -151,45 +155,11 @@ func (s *floodedSite) arrive(f floodClient, burst int, rate float64) *crowdResul
 
 // startPolls starts n clients of long polls. A poll fails if it waits 20 s to reach the application.
 func (s *floodedSite) startPolls(n int, gap time.Duration) *crowdResults {
-	return s.keepPolling(n, gap, s.request)
-}
-
-// startPollsBehindNAT is startPolls with clients that share an address.
-func (s *floodedSite) startPollsBehindNAT(n int, gap time.Duration) *crowdResults {
-	router := s.network.Boot(netip.AddrFrom4([4]byte{101, 0, 0, 1}))
-	return s.keepPolling(n, gap, func(f floodClient) bool {
-		client := s.newClientOn(router)
-		defer client.CloseIdleConnections()
-		return s.send(client, f)
-	})
-}
-
-func (s *floodedSite) keepPolling(n int, gap time.Duration, send func(floodClient) bool) *crowdResults {
 	results := new(crowdResults)
 	for i := range n {
 		s.tasks.Go(func() {
 			for pause := time.Duration(i) * gap; pace.Sleep(s.ctx, pause); pause = 50 * time.Millisecond {
-				results.add(send(floodClient{"/poll?since=", "*/*", true, s.pollTime + 20*time.Second}))
-			}
-		})
-	}
-	return results
-}
-
-// startPagesWithPolls starts n browsers that load scripts, and then keep polling. A poll
-// fails if it waits a second to reach the application.
-func (s *floodedSite) startPagesWithPolls(n int, gap time.Duration) *crowdResults {
-	results := new(crowdResults)
-	for i := range n {
-		s.tasks.Go(func() {
-			client := s.newStranger()
-			defer client.CloseIdleConnections()
-			pace.Sleep(s.ctx, time.Duration(i)*gap)
-			for range 2 {
-				s.send(client, floodClient{"/app.js?v=", "*/*", true, floodVisitor.patience})
-			}
-			for pace.Sleep(s.ctx, 50*time.Millisecond) {
-				results.add(s.send(client, floodClient{"/poll?since=", "*/*", true, s.pollTime + time.Second}))
+				results.add(s.request(floodClient{"/poll?since=", "*/*", true, s.pollTime + 20*time.Second}))
 			}
 		})
 	}
@@ -293,41 +263,60 @@ func TestThrashingApplicationCatchesUp(t *testing.T) {
 	})
 }
 
+// Undeclared polls may wait, but must not harm the pages.
+//
 //ci:slow
 func TestLongPollsThatBeginInAnOverload(t *testing.T) {
-	forFloodedSites(t, []float64{0.05, 0.1, 0.05, 0.05}, nil, func(s *floodedSite, random *rand.Rand, visitors *crowdResults) []float64 {
+	declare := func(s *floodedSite, random *rand.Rand) { s.declaresPolls = random.IntN(2) == 0 }
+	forFloodedSites(t, []float64{0.05, 0, 0.05, 0}, declare, func(s *floodedSite, random *rand.Rand, visitors *crowdResults) []float64 {
 		s.arrive(floodClient{"/item/", browserAccept, false, 10 * time.Second}, 0, 2*poolCores/s.page)
 		time.Sleep(pickOne(random, 0, 5*time.Second, 30*time.Second))
 		polls := s.startPolls(pickOne(random, 10, 30, 100), pickOne(random, 0, 300*time.Millisecond))
+		if !s.declaresPolls {
+			polls = new(crowdResults)
+		}
 		return append(measure(time.Minute, visitors, polls), measure(time.Minute, visitors, polls)...)
 	})
 }
 
-// The crawler waits at a gate too, and slows the pages whenever that is widened.
+//ci:slow
+func TestStatusSaysHowToDeclareWaitingPolls(t *testing.T) {
+	lab.Long(t)
+	for _, hasFront := range []bool{false, true} {
+		for _, pollsFirst := range []time.Duration{0, time.Minute} {
+			simulate(t, 1, func(c *simCluster) {
+				s := &floodedSite{workers: 10, page: 0.2, pollTime: 25 * time.Second, hasFront: hasFront}
+				s.start(c, 1)
+				s.arrive(floodVisitor, 0, 3)
+				time.Sleep(40 * time.Second)
+				s.startPolls(15, 0)
+				time.Sleep(pollsFirst)
+				s.arrive(floodClient{"/item/", browserAccept, false, 10 * time.Second}, 0, 20)
+				time.Sleep(20 * time.Second)
+				s.startPolls(100, 0)
+				time.Sleep(40 * time.Second)
+				s.entry.wantFinding("overload", `path = "/poll" and long_poll = true`)
+			})
+		}
+	}
+}
+
+// Whether the polls are declared or not, they must not hide the crawler.
 //
 //ci:slow
 func TestLongPollsThatBeginBesideACrawlerOnAQuietPath(t *testing.T) {
-	drawPollTime := func(s *floodedSite, random *rand.Rand) {
-		s.pollTime = pickOne(random, 6*time.Second, 8*time.Second, 25*time.Second)
+	drawPolls := func(s *floodedSite, random *rand.Rand) {
+		s.pollTime, s.declaresPolls = pickOne(random, 6*time.Second, 8*time.Second, 25*time.Second), random.IntN(2) == 0
 	}
-	for _, row := range []struct {
-		name       string
-		startPolls func(*floodedSite, int, time.Duration) *crowdResults
-		limits     []float64
-	}{
-		{"visitors", (*floodedSite).startPagesWithPolls, []float64{0.03, 0.01, 0.01, 0.005}},
-		{"strangers", (*floodedSite).startPolls, []float64{0.03, 0.01, 0.01, 0.005}},
-		{"one address", (*floodedSite).startPollsBehindNAT, []float64{0.03, 0.01, 0.01, 0.005}},
-	} {
-		t.Run(row.name, func(t *testing.T) {
-			forFloodedSites(t, row.limits, drawPollTime, func(s *floodedSite, random *rand.Rand, visitors *crowdResults) []float64 {
-				s.arrive(floodClient{"/search?q=", "*/*", false, 30 * time.Second}, 0, pickOne(random, 2.0, 4)*poolCores/s.search)
-				time.Sleep(pickOne(random, 5*time.Second, 20*time.Second, time.Minute))
-				polls := row.startPolls(s, pickOne(random, 10, 30, 100), pickOne(random, 0, 400*time.Millisecond))
-				return append(measure(time.Minute, visitors, polls), measure(time.Minute, visitors, polls)...)
-			})
-		})
-	}
+	forFloodedSites(t, []float64{0.03, 0, 0.01, 0}, drawPolls, func(s *floodedSite, random *rand.Rand, visitors *crowdResults) []float64 {
+		s.arrive(floodClient{"/search?q=", "*/*", false, 30 * time.Second}, 0, pickOne(random, 2.0, 4)*poolCores/s.search)
+		time.Sleep(pickOne(random, 5*time.Second, 20*time.Second, time.Minute))
+		polls := s.startPolls(pickOne(random, 10, 30, 100), pickOne(random, 0, 400*time.Millisecond))
+		if !s.declaresPolls {
+			polls = new(crowdResults)
+		}
+		return append(measure(time.Minute, visitors, polls), measure(time.Minute, visitors, polls)...)
+	})
 }
 
 // A crawler copies the headers of visitors, and later turns to a second path as well.
@@ -355,7 +344,6 @@ func TestCrawlerWithKnownAddressesIsNoLongPoll(t *testing.T) {
 			return measure(time.Minute, visitors)
 		})
 	})
-	// The gates are closed already, so only a long stall shows this crawler.
 	t.Run("after another crawler", func(t *testing.T) {
 		forFloodedSites(t, []float64{0.1}, slowSearch, func(s *floodedSite, _ *rand.Rand, visitors *crowdResults) []float64 {
 			s.arrive(floodClient{"/filter?q=", "*/*", false, 30 * time.Second}, 0, 2*poolCores/s.search)
@@ -365,8 +353,12 @@ func TestCrawlerWithKnownAddressesIsNoLongPoll(t *testing.T) {
 			return measure(time.Minute, visitors)
 		})
 	})
-	t.Run("beside polls", func(t *testing.T) {
-		forFloodedSites(t, []float64{0, 0.02, 0, 0}, slowSearch, func(s *floodedSite, _ *rand.Rand, visitors *crowdResults) []float64 {
+	t.Run("beside declared polls", func(t *testing.T) {
+		declare := func(s *floodedSite, random *rand.Rand) {
+			slowSearch(s, random)
+			s.declaresPolls = true
+		}
+		forFloodedSites(t, []float64{0, 0.02, 0, 0}, declare, func(s *floodedSite, _ *rand.Rand, visitors *crowdResults) []float64 {
 			polls := s.startPolls(30, 400*time.Millisecond)
 			time.Sleep(30 * time.Second)
 			s.crawlFromKnownAddresses(40)

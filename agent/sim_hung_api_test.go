@@ -115,7 +115,7 @@ func TestBusyAPIRecoversFromAHang(t *testing.T) {
 		h := drawHangingSite(rand.New(rand.NewPCG(seed, 31)))
 		shares := h.run(c)
 		c.t.Logf("%+v: served %.2f", h, shares)
-		if shares[2] < 0.6 || (h.cancels && shares[0] < 0.6) {
+		if shares[2] < 0.8 || (h.cancels && shares[0] < 0.8) {
 			c.errorf("too few calls were served after the hang")
 		}
 	})

@@ -179,7 +179,7 @@ func (e *endpoint) recordLeftCall(now int32, took time.Duration) {
 }
 
 // recordFrontsStream adds a request that its front takes for a stream. If a new crowd has had only
-// instant calls here, the next one may be waiting at a gate, so the front's word counts for it.
+// instant calls here, the next one may be waiting for a place, so the front's word counts for it.
 func (e *endpoint) recordFrontsStream(now int32) {
 	storeIfChanged(&e.streamUntil, now+kindTTLSeconds)
 	areInstant := e.meanDuration.Load() == 1 // below meanUnit

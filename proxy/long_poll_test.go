@@ -8,6 +8,7 @@ import (
 
 	"backhand/gossip/admit"
 	"backhand/gossip/node"
+	"backhand/proxy/route"
 )
 
 const (
@@ -127,6 +128,30 @@ func TestWaitingPollIsNotOverdue(t *testing.T) {
 	})
 }
 
+// Only the front has the route, and the member's agent would admit a burst in steps.
+func TestRouteDeclaresLongPolls(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.serve(localOriginAddr, http.HandlerFunc(holdFor))
+		l.startFrontAndMember(l.siteWithRoutes(
+			route.Route{Farm: "web", Chain: l.chain()},
+			route.Route{Path: "/chat", LongPoll: new(true)},
+			route.Route{Path: "/chat/history", LongPoll: new(false)},
+		), ConnSettings{})
+		meter := l.handler["member"].site.Load().Origins[0].Meter
+		meter.Configure(admit.MeterOptions{Slots: 2, Protect: true}, time.Now())
+		for target, isPoll := range map[string]bool{"/chat/updates": true, "/chat/history": false, "/api": false} {
+			var wg sync.WaitGroup
+			l.startHolds(&wg, 30, target, 3*time.Second)
+			time.Sleep(100 * time.Millisecond)
+			got, atFront := readMeter(meter, time.Now()), l.liveOf("web", "member").Active()
+			wg.Wait()
+			if (got.Streams == 30) != isPoll || (got.Queued == 0) != isPoll || (atFront == 0) != isPoll {
+				t.Errorf("%s: the member has %d streams and %d queued requests, and %d are active", target, got.Streams, got.Queued, atFront)
+			}
+		}
+	})
+}
+
 func TestKnownPollsPassTheOverloadQueue(t *testing.T) {
 	inLab(t, func(t *testing.T, l *lab) {
 		own := newTestOrigin("web", localOriginAddr)
@@ -204,9 +229,8 @@ func TestShortCallFromTheQueueShowsWork(t *testing.T) {
 			var wg sync.WaitGroup
 			l.startHolds(&wg, 1, "/api", 30*time.Second)
 			wg.Wait()
-			time.Sleep(time.Millisecond) // the client has its response before the meter records it
-			own.Meter.Restore(admit.MeterState{Limit: 1, PageSeconds: 100})
-			l.startHolds(&wg, 2, "/api", took)
+			time.Sleep(time.Millisecond)       // the client has its response before the meter records it
+			l.startHolds(&wg, 5, "/api", took) // the last one waits for a place
 			wg.Wait()
 			time.Sleep(time.Millisecond)
 			l.startHolds(&wg, 10, "/api", 5*time.Second)

@@ -28,25 +28,17 @@ func (at *attempt) admitAtOrigin() bool {
 
 // job describes the request to the meter of the local origin.
 func (at *attempt) job() admit.Job {
-	job := admit.Job{Class: at.x.endpointKey(), Limit: math.Inf(1), Stream: at.isStream, Pinned: at.pinned}
+	job := admit.Job{Class: at.x.endpointKey(), Limit: math.Inf(1), Pinned: at.pinned}
 	job.File, job.Page = at.class.IsFile(), at.x.isPageLoad()
 	job.Write = !isSafeMethod(at.x.outcome.Method)
-	job.Poll = at.isStream && !at.x.isDeclaredStream()
+	job.Stream, job.Poll = at.isStream && !at.isSupposedPoll(), at.isSupposedPoll()
 	if at.x.query != "" { // the search /?s=x costs more than /, and misses page caches
 		job.Class, job.Search = node.Mix(job.Class), isAnonymousGet(&at.x.req)
 	}
 	if limit, ok := at.x.hopLoadLimit(); ok {
 		job.Limit = limit
 	}
-	if !job.Page && !job.File && at.x.isFromVisitor() {
-		job.Visitor = at.x.clientKey() | 1
-	}
 	return job
-}
-
-// isFromVisitor reports whether a known address sends the request from a page or with credentials.
-func (x *exchange) isFromVisitor() bool {
-	return x.reputation == overload.Regular && (x.req.Has(h1.Referer) || x.req.Has(h1.Cookie) || x.req.Has(h1.Authorization))
 }
 
 // isAnonymousGet reports whether a request cannot be part of a login or a purchase.
@@ -66,7 +58,10 @@ func (at *attempt) awaitAdmission() error {
 		defer at.span.recordOverloadQueue(x)
 	}
 	at.metQueue = true
-	admitted := at.joinQueue()
+	at.metered.SetGroups(at.source().Groups())
+	admitted := make(chan struct{})
+	at.metered.OnAdmit(func() { close(admitted) })
+	at.recordWaitingPoll()
 	x.timeouts.startPhase(x.now, x.responseHeaderTimeout())
 	ctx, cancel := context.WithDeadline(context.Background(), x.timeouts.deadline())
 	defer cancel()
@@ -90,28 +85,12 @@ func (at *attempt) awaitAdmission() error {
 			at.origin.Meter.WorkLoad(x.updateNow())
 		case <-admitted:
 			x.updateNow()
-			if at.metered.IsAtGate() || !x.expectsStream() {
-				return nil
-			}
-			at.isStream = true
-			at.metered.MoveToGate(at.job())
-			if !at.metered.Queued() {
-				return nil
-			}
-			admitted = at.joinQueue()
+			return nil
 		case <-ctx.Done():
 			at.undelivered = true
 			return failure.New(reason, nil)
 		}
 	}
-}
-
-// joinQueue returns a channel that is closed when the queued request may be sent.
-func (at *attempt) joinQueue() <-chan struct{} {
-	at.metered.SetGroups(at.source().Groups())
-	admitted := make(chan struct{})
-	at.metered.OnAdmit(func() { close(admitted) })
-	return admitted
 }
 
 // clientInCluster reports whether the client runs on a host of the cluster. It may be the
@@ -172,7 +151,8 @@ func (at *attempt) recordOverload(result node.Result) {
 	x := at.x
 	wait := cmp.Or(at.respondedAt, x.now).Sub(at.start)
 	isRefusal := result == node.GaveUp && at.respondedAt.IsZero()
-	// A supposed long poll that gets no response has probably waited at its gate.
+	at.recordWaitingPoll()
+	// A supposed long poll that gets no response has probably waited for a place.
 	isStream := at.isStream && (x.isDeclaredStream() || !isRefusal)
 	if isStream || (wait < overload.MinWait && (at.class.IsFile() || isRefusal)) {
 		return
@@ -182,6 +162,15 @@ func (at *attempt) recordOverload(result node.Result) {
 		r.URL = overload.NewURL(x.hostName, x.path.Raw, x.query)
 	}
 	x.h.overloads.Record(x.now, x.outcome.Farm, r)
+}
+
+// recordWaitingPoll notes the path of a request that has met a queue, if it may be a visitor's poll.
+func (at *attempt) recordWaitingPoll() {
+	x := at.x
+	isLong := x.purpose().Kind == classify.Other && x.now.Sub(at.start) > maxWorkMean && !x.endpoint().isWork(x.uptime())
+	if (at.isSupposedPoll() || isLong) && (x.req.Has(h1.Referer) || x.req.Has(h1.Cookie) || x.req.Has(h1.Authorization)) {
+		x.h.overloads.RecordPoll(x.now, x.outcome.Farm, x.path.Normalized)
+	}
 }
 
 // overloadFindings reports the farms at whose members requests are queued.
@@ -220,7 +209,11 @@ func (h *Proxy) overloadFindings(now time.Time) (out []finding.Finding) {
 				problem += "; this host began to limit concurrent requests because " + reason
 			}
 		}
-		found := finding.New(finding.Overload, problem, overloadRemedy(summary, site), since).About(f.Name)
+		remedy := overloadRemedy(summary, site)
+		if path := h.overloads.PollPath(now, f.Name); path != "" {
+			remedy += fmt.Sprintf("; if %[1]s has long polls, add a [[route]] with path = %[1]q and long_poll = true", path)
+		}
+		found := finding.New(finding.Overload, problem, remedy, since).About(f.Name)
 		found.Urgent = summary.HotURL() != "" && !summary.HasOneNetwork() // a crowd, which waits itself
 		out = append(out, found)
 	}

@@ -66,6 +66,9 @@ func (x *exchange) applyRules(identity *router.IdentityHeaders, checksDestinatio
 		x.buffersRequest, x.buffersResponse = b == route.BufferBoth || b == route.BufferRequest, b == route.BufferBoth || b == route.BufferResponse
 		x.streamsRequest = b == route.BufferNone
 	}
+	if r.IsLongPoll {
+		x.declarePoll()
+	}
 	r.Site = nil  // it grows with the routes; see site.routed
 	x.updateNow() // a filter may have blocked
 	return err

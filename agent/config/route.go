@@ -428,7 +428,7 @@ func (p *parser) readDirectResponse(s *section, r *Route) (noFarm bool) {
 				"add farm, or remove it", key)
 		}
 	}
-	for _, key := range []string{"request_headers", "max_body", "response_head", "buffer", "rewrite_location", "hold", "retry_404", "keep_copies", "sticky"} {
+	for _, key := range []string{"request_headers", "max_body", "response_head", "buffer", "rewrite_location", "hold", "retry_404", "keep_copies", "sticky", "long_poll"} {
 		if s.Has(key) && r.Responds() {
 			p.Warnf(s.LineOf(key),
 				"route.%s has no effect on a route that sends no request to a member: remove it", key)
@@ -548,6 +548,7 @@ var ruleKeys = []string{
 	"name", "redirect", "answer", "allow", "client_cert", "rate", "burst", "users", "max_body", "response_head", "request_headers", "response_headers",
 	"buffer", "deny", "inherit", "chain", "error_pages", "intercept_errors", "compress", "compress_types",
 	"compress_min_size", "forward_auth", "rewrite_location", "hold", "retry_404", "keep_copies", "sticky",
+	"long_poll",
 }
 
 const maxKeepCopies = 30 * 24 * time.Hour
@@ -584,6 +585,7 @@ func (p *parser) readRules(s *section) route.Rules {
 		r.KeepCopies = -1
 	}
 	r.Retry404, r.Sticky = readOptionalBool(s, "retry_404"), readOptionalBool(s, "sticky")
+	r.LongPoll = readOptionalBool(s, "long_poll")
 	return r
 }
 

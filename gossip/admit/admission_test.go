@@ -29,10 +29,10 @@ func openMeter() *Meter {
 	return m
 }
 
-// admit starts n requests of the given request class on the meter. It returns the requests and the
+// admit starts n page loads of the given request class on the meter. It returns the requests and the
 // number that had to wait in the queue.
 func admit(m *Meter, now time.Time, class uint64, n int) (all []Metered, queued int) {
-	return admitJobs(m, now, Job{Class: class}, n)
+	return admitJobs(m, now, Job{Class: class, Page: true}, n)
 }
 
 func admitJobs(m *Meter, now time.Time, job Job, n int) (all []Metered, queued int) {
@@ -190,7 +190,7 @@ func TestOnlyRequestsThatNeedAWorkerAreQueued(t *testing.T) {
 		want    int     // of 20
 	}{
 		{"a cached page", Job{}, 0.001, 0},
-		{"possible long polls", Job{}, 0, 0},
+		{"calls on a new path", Job{}, 0, 20},
 		{"a new page in a browser", Job{Page: true}, 0, 20},
 		{"a new file", Job{File: true}, 0, 0},
 		{"a file from a slow disk", Job{File: true}, 0.04, 0},
@@ -203,6 +203,7 @@ func TestOnlyRequestsThatNeedAWorkerAreQueued(t *testing.T) {
 		if tc.seconds > 0 {
 			own, _ := m.paths.find(&tc.job)
 			own.addSample(tc.seconds, math.Log(tc.seconds), false)
+			own.calls.responses = minPathSamples
 		}
 		if _, got := admitJobs(m, at(0), tc.job, 20); got != tc.want {
 			t.Errorf("%s: %d requests were queued, want %d", tc.name, got, tc.want)
@@ -267,6 +268,7 @@ func TestHugeBacklogNeedsNoMoreArrivals(t *testing.T) {
 		m := openMeter()
 		admit(m, at(0), 1, open)
 		e := &m.evidence
+		e.hasSurged = true
 		e.throughput, e.elapsed, e.arrivals, e.completions = 2, 3, 7, 7
 		for range 10 {
 			e.slowdowns.add(2, 1)
@@ -283,5 +285,23 @@ func TestCacheHitsDoNotCountAsThroughput(t *testing.T) {
 	recordBatch(m, 0, 0.001, 0.001)
 	if m.evidence.completions > 0 {
 		t.Errorf("%v completions were counted", m.evidence.completions)
+	}
+}
+
+func TestWaitForOrphansEnds(t *testing.T) {
+	for name, end := range map[string]func(*meterLab, []*Metered){
+		"with a response": func(l *meterLab, pages []*Metered) { l.endAfter(time.Second, node.Completed, pages[:1]) },
+		"with time":       func(l *meterLab, _ []*Metered) { l.wait(maxOrphanWait) },
+	} {
+		l := newMeterLab()
+		abandoned := l.start(labPage, minOrphans)
+		l.Restore(MeterState{PageSeconds: .1, Limit: 3})
+		l.endAfter(5*time.Second, node.GaveUp, abandoned)
+		pages := l.start(labPage, 3)
+		l.wantQueued(t, "behind orphans", 2)
+		end(l, pages)
+		if l.awaitsOrphans() {
+			t.Errorf("the wait does not end %s", name)
+		}
 	}
 }

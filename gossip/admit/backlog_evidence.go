@@ -17,7 +17,12 @@ type backlogEvidence struct {
 	// Since then; old events lose weight.
 	elapsed, arrivals, completions float64
 	work                           float64 // sum of the arrivals' typical times
+	hasSurged                      bool    // hasFarMoreArrivals was true
 	slowdowns                      moments // lower bounds, as logarithms, of times relative to the typical ones
+
+	respondedAt  time.Duration
+	firstSilence time.Duration // without a response, when the backlog began
+	longestGap   time.Duration // between two responses in this backlog
 
 	abandoned   float64       // recent share of requests whose clients gave up after a long wait
 	collapsedAt time.Duration // when isCollapsed became true
@@ -45,6 +50,7 @@ func (e *backlogEvidence) addArrival(now time.Duration, typicalSeconds float64) 
 
 func (e *backlogEvidence) addCompletion(now time.Duration) {
 	e.completions++
+	e.longestGap, e.respondedAt = max(e.longestGap, now-max(e.respondedAt, e.calmAt)), now
 	if !e.hasResponded {
 		e.arrivalLag += (now - e.arrivedAt - e.arrivalLag) / trendMemory
 		e.hasResponded = true
@@ -75,8 +81,9 @@ func (e *backlogEvidence) addTurnover(level, ended, weight float64) {
 
 // advanceBacklog adds dt seconds with a backlog. pageSeconds is the typical response time.
 func (e *backlogEvidence) advanceBacklog(dt, pageSeconds float64) {
-	const minMemorySeconds, memoryPages, keptSlowdowns = 4, 16, 16
+	const minMemorySeconds, memoryPages, keptSlowdowns, minSurge = 4, 16, 16, 16
 	e.elapsed += dt
+	e.hasSurged = e.hasSurged || (e.hasFarMoreArrivals() && e.arrivals > e.usualCount()+minSurge)
 	if e.elapsed > max(minMemorySeconds, memoryPages*pageSeconds) {
 		e.decay(0.5)
 		e.slowdowns.decay(min(keptSlowdowns/e.slowdowns.count, 1))
@@ -86,8 +93,9 @@ func (e *backlogEvidence) advanceBacklog(dt, pageSeconds float64) {
 // advanceCalm adds dt seconds without a backlog, and forgets the last one. age is the time since
 // the origin's first request.
 func (e *backlogEvidence) advanceCalm(now, age time.Duration, dt, slots float64) {
-	const throughputMemory = 8 // seconds
-	e.calmAt, e.slots = now, slots
+	const throughputMemory = 16 // seconds
+	e.firstSilence = now - e.respondedAt
+	e.calmAt, e.slots, e.longestGap, e.hasSurged = now, slots, 0, false
 	if e.elapsed == 0 {
 		e.baselineSamples += e.completions
 	}
@@ -123,8 +131,8 @@ func (e *backlogEvidence) staysCollapsed(now time.Duration) bool {
 
 // servesFromCache reports whether a queue would delay many cache hits, while few clients give up.
 func (e *backlogEvidence) servesFromCache() bool {
-	const minHits, maxAbandoned = 0.25, 0.05
-	return e.cacheHits > minHits && e.abandoned < maxAbandoned
+	const minHits = 0.25
+	return e.cacheHits > minHits && e.abandoned < minAbandoned
 }
 
 // hasIdleCrowd reports whether most active requests are unrecognised long polls. If they were work,
@@ -141,10 +149,19 @@ func (e *backlogEvidence) respondsToArrivals() bool {
 	return minGapPerLag*e.arrivalLag < e.arrivalGap
 }
 
+// minMissing is how many responses fail to come before an origin counts as stalled.
+const minMissing = 6
+
+// beganInSilence reports whether the responses had stopped before there was a backlog.
+func (e *backlogEvidence) beganInSilence(pageSeconds float64) bool {
+	const minPages = 4
+	return e.firstSilence.Seconds() > max(minPages*pageSeconds, minMissing/e.throughput)
+}
+
 // isStalled reports whether throughput has dropped without a rise in arrivals, as it does when a
 // database slows down. Such an origin needs more concurrency, not less.
 func (e *backlogEvidence) isStalled() bool {
-	const minMissing, minMissingShare = 6, 0.5 // of the usual responses
+	const minMissingShare = 0.3 // of the usual responses
 	usual := e.usualCount()
 	return usual-e.completions > max(minMissing, minMissingShare*usual) && !e.isBusierThanUsual()
 }
@@ -155,11 +172,25 @@ func (e *backlogEvidence) isBusierThanUsual() bool {
 }
 
 // hasMoreArrivals reports whether the arrivals exceed the usual ones by more than chance.
-func (e *backlogEvidence) hasMoreArrivals() bool {
-	const minRise, deviations = 1.2, 2.5
-	usual := e.usualCount()
-	return e.arrivals > minRise*usual+deviations*math.Sqrt(usual)
+func (e *backlogEvidence) hasMoreArrivals() bool { return e.arrivalsExceed(1.2) }
+
+// hasFarMoreArrivals is hasMoreArrivals for a long stall, in which chance gets many tries.
+func (e *backlogEvidence) hasFarMoreArrivals() bool {
+	const minSurplus = 8
+	return e.arrivalsExceed(2) && e.arrivals > e.usualCount()+minSurplus
 }
+
+func (e *backlogEvidence) arrivalsExceed(factor float64) bool {
+	const deviations = 2.5
+	usual := e.usualCount()
+	return e.arrivals > factor*usual+deviations*math.Sqrt(usual)
+}
+
+// From minAbandoned of its requests, an origin may not cope, and from manyAbandoned it does not.
+const minAbandoned, manyAbandoned = 0.05, 0.2
+
+// copes reports whether a slow origin serves its usual demand. A limit could then only do harm.
+func (e *backlogEvidence) copes() bool { return e.abandoned < minAbandoned && !e.hasSurged }
 
 // clearSlowdown is beyond any error in the typical times.
 const clearSlowdown = 2.5
@@ -183,6 +214,7 @@ func (e *backlogEvidence) areResponsesOverdue() bool {
 		// So many responses with at most that logarithm of a slowdown show that the origin is well.
 		minTimely, maxTimelySlowdown = 3, 0.1
 	)
-	areTimely := e.slowdowns.count >= minTimely && e.slowdowns.mean() <= maxTimelySlowdown
+	isResponding := (e.arrivedAt-e.respondedAt).Seconds()*e.arrivals < minTypicalTimes*e.work
+	areTimely := e.slowdowns.count >= minTimely && e.slowdowns.mean() <= maxTimelySlowdown && isResponding
 	return e.elapsed*e.arrivals >= minTypicalTimes*e.work && e.completions < maxBackShare*e.arrivals && !areTimely
 }

@@ -6,47 +6,31 @@
 // Each entry has the mechanism's files, the bound on its harm, and a test that fails without it.
 //
 //   - Overload limit (overload.go, backlog_evidence.go, limiter.go, admission.go): doubles while
-//     that raises the throughput. TestLimitHoldsForHours.
-//   - Trial for a chat (chat_trial.go): adds half of the open requests until a release ends a call,
-//     and suspends only a limit that has not held. TestSlowChatWaitsBriefly, TestWorkIsNoChat.
-//   - Paths with their own workers (own_workers.go): one more place per quick response, and few
-//     beyond twice those in use. TestPathEarnsPlacesByKeepingItsSpeed.
-//   - Calls that only wait (idle_places.go): two more places than were open beside two timely
-//     pages, or than a usual call has overtaken. TestLongPollsHideNoCrawler,
-//     TestOvertakenCallsGetPlaces.
-//   - Crowds that stand still (waiting_crowd.go): places for 90 s, and only if no other request is
-//     open. TestOnlyAWaitingCrowdEndsItsLimit, TestPlacesOfAWaitingCrowdExpire.
-//   - Paths that hang (hung_path.go, call_flow.go): probes pass, and a response or a timely write
-//     ends the wait. TestHungPathGetsOnlyProbes, TestSilentChatIsNoHungPath.
-//   - Gates for supposed long polls (poll_gates.go): close only beside slow pages or a queue, and
-//     widen with timely pages or without any. TestCrawlerOnAQuietPathIsNoLongPoll,
-//     TestGateOpensWithoutPages.
-//   - Closing before pages are late (gate_trials.go): only beside as many new calls as the capacity.
-//     TestSlowPagesCloseTheGates.
-//   - Trials at the gates (gate_trials.go): quadruple one path at a time; work adds half of the
-//     capacity. TestPollsTryBeforeWork, TestCrawlerOnASecondQuietPathIsNoLongPoll.
-//   - Visitors pass full gates (poll_gates.go): two polls per address, and none on a suspect path.
-//     TestVisitorsPollsPassAClosedGate, TestCrawlerWithKnownAddressesIsNoLongPoll.
-//   - Typical times rest while a gate has a queue (meter_response.go): the gates measure an origin's
-//     own slowdown instead. TestTypicalTimesDoNotFollowAGate, TestGateOpensAtAnOriginThatStaysSlow.
+//     that raises the throughput, and spares a slow origin that copes. TestLimitHoldsForHours,
+//     TestSlowDatabaseWithEnoughConnectionsLosesNoPage.
+//   - Limit in silence (overload.go): ends with the first response, unless clients have left.
+//     TestStoppedApplicationSoonCatchesUp.
 //   - Waiting for orphans (orphans.go): ends with a response, or after two minutes.
 //     TestThrashingApplicationCatchesUp, TestWaitForOrphansEnds.
+//   - Places for slow calls (slow_calls.go, slow_call_trials.go): double after each timely page, or
+//     with time while no page is open. TestPagesPassCostlyCalls, TestHarmlessCallsAreServed.
+//   - Quick paths whose calls stay open (slow_paths.go): get places instead of the limit, and
+//     at most 64 without evidence. TestCrowdJoinsAChat, TestSlowChatWaitsBriefly.
+//   - Paths with their own workers (own_workers.go): one more place per quick response, and few
+//     beyond twice those in use. TestPathEarnsPlacesByKeepingItsSpeed.
 //   - Turns in advance (early_admission.go): twice the limit; none beside a far lighter group.
 //     TestCheapPageTakesItsTurnInAdvance.
 //   - Order of the queue (fair_queue.go): only reorders; an eighth of the turns is free.
-//     TestVisitorsPassACrawler.
-//   - Costly searches last (fair_queue.go): only anonymous queries; a sixteenth of the time
-//     remains. TestCostlySearchesGoLast.
-//   - Newest page first (fair_queue.go): only page loads, and while four have waited 2 s.
+//     TestVisitorsPassACrawler, TestCostlySearchesGoLast,
 //     TestNewestNavigationGoesFirstInAStandingQueue.
-//   - Strangers (proxy/internal/detect/overload/history.go): only reorders; ends with the third request.
-//     TestNewVisitorsPassACrawlerWithManyAddresses.
-//   - Reload page (proxy/reputation.go, proxy/internal/message/reloadpage): once per navigation, and only
-//     in a queue. TestReloadPageInBrowsers.
+//   - Strangers (proxy/internal/detect/overload/history.go): only reorders; ends with the third
+//     request. TestNewVisitorsPassACrawlerWithManyAddresses.
+//   - Reload page (proxy/reputation.go, proxy/internal/message/reloadpage): once per navigation, and
+//     only in a queue. TestReloadPageInBrowsers.
 //
-// To judge a part of the overload limit, turn it off and count the model sites that miss their
-// bounds, with "go test ./gossip/admit -overload.seeds 40". Some miss with every part on. Also
-// compare whole agents under a flood, because the model has only one meter and no HTTP.
+// To judge a part, turn it off and count the model sites that miss their bounds, with
+// "go test ./gossip/admit -overload.seeds 200". modelSite.wantAtMost says what may miss.
+// Also compare whole agents under a flood, because the model has only one meter and no HTTP.
 //
 // # The queue in an overload
 //

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"backhand/gossip/node"
 )
 
 // FairQueue orders the requests that wait for an overloaded server. The groups that have recently
@@ -28,7 +30,7 @@ type QueueEntry[T any] struct {
 	groups QueueGroups
 	path   uint32 // a hash; of requests in equally heavy groups, a heavy path goes last
 	number uint64
-	since  time.Time
+	since  int64 // see node.Nanos
 
 	isCostlySearch bool // see rankPath
 }
@@ -63,13 +65,18 @@ func (q *FairQueue[T]) All(yield func(T) bool) {
 
 // Add appends a request, which must later be passed to Admit, Abandon or Remove.
 func (q *FairQueue[T]) Add(now time.Time, value T, groups QueueGroups) *QueueEntry[T] {
-	q.added++
+	e := &QueueEntry[T]{Value: value, groups: groups, since: node.Nanos(now)}
+	q.push(e)
+	return e
+}
+
+func (q *FairQueue[T]) push(e *QueueEntry[T]) {
 	if q.shares == nil {
 		q.shares = new(admissionShares)
 	}
-	e := &QueueEntry[T]{Value: value, groups: groups, number: q.added, since: now}
+	q.added++
+	e.number = q.added
 	q.entries = append(q.entries, e)
-	return e
 }
 
 // Admit removes a request that goes to the server.
@@ -113,7 +120,7 @@ const (
 // Abandon removes a request, if it is still waiting, and records that its client gave up.
 func (q *FairQueue[T]) Abandon(now time.Time, e *QueueEntry[T]) {
 	q.Remove(e)
-	wait := now.Sub(e.since)
+	wait := time.Duration(node.Nanos(now) - e.since)
 	if wait < minClientTimeout || (e.groups.Navigation && wait < maxNavigationWait) {
 		return // it was canceled or asked to reload, and did not time out
 	}
@@ -144,6 +151,7 @@ func (q *FairQueue[T]) Remove(e *QueueEntry[T]) {
 // takes precedence over the queue's own order.
 func (q *FairQueue[T]) Next(now time.Time, rank func(T) int) (best *QueueEntry[T]) {
 	// Of a long queue, examine the newest requests and an equally large sample of the others.
+	nanos := node.Nanos(now)
 	older := len(q.entries) - scannedEntries
 	var bestRank, bestPathRank int
 	var bestExcess float32
@@ -164,16 +172,16 @@ func (q *FairQueue[T]) Next(now time.Time, rank func(T) int) (best *QueueEntry[T
 			bestRank = r
 			bestExcess = excess
 			bestPathRank = pathRank
-			oldest = now.Sub(e.since)
+			oldest = time.Duration(nanos - e.since)
 			overdue = 0
 			order = 0
 		}
 		if order == 0 {
-			if e.groups.Navigation && now.Sub(e.since) > maxNavigationWait {
+			if e.groups.Navigation && time.Duration(nanos-e.since) > maxNavigationWait {
 				overdue++
 			}
 			isNewerPage := overdue >= minOverduePages && best.groups.Navigation && e.groups.Navigation
-			if isNewerPage || q.shouldPassOver(now.Sub(best.since), oldest) {
+			if isNewerPage || q.shouldPassOver(time.Duration(nanos-best.since), oldest) {
 				best = e
 			}
 		}

@@ -80,6 +80,7 @@ type limiter struct {
 	respondedAt time.Duration // the last response, or the last time at which none was awaited
 	responseGap float64       // recent mean of the seconds between responses
 	gaps        moments       // those seconds, over a longer time
+	silentAt    time.Duration // when a limit for reasonSilent began
 	isSilent    bool          // the limit was raised because responses stopped
 	silentGap   float64       // responseGap at such a raise; 0 once another state has begun
 }
@@ -120,7 +121,10 @@ func (l *limiter) hold(limit int, measured round, now, period time.Duration) {
 func (l *limiter) suspend(now time.Duration, working int) {
 	l.tolerated = max(working, l.previousLimit)
 	l.enter(limitSuspended, 0, now)
-	l.unsettled, l.provenUntil = 0, 0
+	l.unsettled = 0
+	if !l.hasHeld {
+		l.provenUntil = 0
+	}
 	l.suspension = min(max(suspensionFactor*l.suspension, minSuspension), maxSuspension)
 	l.until = now + l.suspension
 }
@@ -260,7 +264,7 @@ func (l *limiter) review(now time.Duration, working, queued int, isCollapsed boo
 	case l.limit > l.base && l.abandoned > max(minExperiment, l.limit, int(n)): // clients time out at the origin
 		l.hold(l.base, round{}, now, shortHoldPeriod)
 	case l.state == limitHolding:
-		if queued > 0 && now-l.since > shortHoldPeriod {
+		if queued > 0 && now-l.since > shortHoldPeriod/2 {
 			l.provenUntil = now + proofPeriod
 		}
 		l.judgeHolding(now, queued)

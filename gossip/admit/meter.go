@@ -23,7 +23,7 @@ type Meter struct {
 	marks     uint32 // calls of Mark
 	marked    int    // see Marked
 	tunnels   int
-	waiting   int           // requests in inFlight that the origin is not working on
+	counts
 	updatedAt time.Duration // time up to which the integrals are computed
 	readAt    time.Duration
 
@@ -42,27 +42,31 @@ type Meter struct {
 	served    uint64
 	serveTime time.Duration // moving average
 
-	firstRequestAt   time.Duration
-	ended            uint64  // requests that were neither streams nor light
-	meanCost         float64 // recent mean of the pages' typical times, in seconds
-	costSamples      float64
-	hasPages         bool          // a browser has loaded a page
-	pageSlowdown     float64       // recent mean, as a logarithm
-	placesAssignedAt time.Duration // see assignIdlePlaces
-	fit              capacityFit
-	paths            pathTable
+	firstRequestAt time.Duration
+	ended          uint64  // requests that were neither streams nor light
+	meanCost       float64 // recent mean of the pages' typical times, in seconds
+	lateResponses  uint    // see recordResponseTime
+	costSamples    float64
+	fit            capacityFit
+	paths          pathTable
 
 	// Overload protection.
 	evidence   backlogEvidence
 	limiter    limiter
-	chat       chatTrial
 	orphans    orphanRun
-	polls      pollGates
+	trials     callTrials
 	queue      *FairQueue[waiter] // nil until a request has waited
 	busiest    *pathTime          // the path with the most requests in flight
 	congestion congestion
-	light      int // active requests that need no worker
 	early      int // requests in flight from admitEarly
+}
+
+// counts divides the requests in flight. See [Meter.count].
+type counts struct {
+	waiting, queued  int // the origin is not working on these
+	polls, sentPolls int // see Job.Poll; the latter are at the origin
+	light            int // at the origin, but need no worker
+	slowCalls        int // the others that have a place of their path
 }
 
 const (
@@ -100,11 +104,12 @@ func (m *Meter) Configure(o MeterOptions, now time.Time) {
 	m.options = o
 	if !o.Protect {
 		m.limiter = limiter{}
-		m.admitQueued()
-		for i := range m.polls.gates {
-			m.polls.gates[i].isHung = false
+		for _, p := range m.trials.paths {
+			m.setSlow(p, false)
+			p.calls.isWatched = false
 		}
-		m.openGates()
+		m.trials = callTrials{}
+		m.admitQueued()
 	}
 }
 
@@ -138,16 +143,13 @@ func (m *Meter) SetPrior(mu float64) {
 type Job struct {
 	Class  uint64  // equal for requests that probably take about the same time
 	Limit  float64 // refuse the request if Load is above this, or if no connection is free
-	Stream bool    // it is expected to wait rather than work, see [Metered.Rest]
-	Poll   bool    // it is a Stream only because requests of its class are often silent
+	Stream bool    // it is declared to wait rather than work, see [Metered.Rest]
+	Poll   bool    // its class is often silent, so it is no load; limits still apply
 	Pinned bool    // it could not have gone to another member
 	File   bool    // its path is that of a static file
 	Page   bool    // a browser's navigation, which is never a long poll
 	Write  bool    // its method is not safe, so no cache can answer it
 	Search bool    // an anonymous GET with a query, which goes last in a queue if it is costly
-
-	// Visitor identifies the address of a client that is known to use the site. It is 0 for others.
-	Visitor uint64
 }
 
 // Admit counts a request that is being sent to the origin, and stores it in r. The caller must call
@@ -162,26 +164,17 @@ func (m *Meter) Admit(r *Metered, now time.Time, job Job) bool {
 		return false
 	}
 	*r = Metered{meter: m, pinned: job.Pinned, waiting: job.Stream, isFile: job.File, isPage: job.Page, marks: m.marks}
-	r.isWrite = job.Write
-	r.requestStart = requestStart{m.updatedAt, m.working() + 1, m.polls.working, m.ended}
+	r.isWrite, r.isPoll = job.Write, job.Poll
 	m.firstRequestAt = cmp.Or(m.firstRequestAt, m.updatedAt)
-	if job.Poll || (!job.Stream && !job.Page && !job.File && m.polls.holdsBack(&job)) {
-		r.gate, r.waiting = m.polls.find(job.Class), true
-	} else if !job.Stream {
+	if !job.Stream {
 		m.countArrival(r, &job)
 	}
-	if r.waiting {
-		m.waiting++
-	}
-	m.countCall(r, &job)
-	if job.Write && !r.Queued() {
-		m.chat.recordWrite(m.updatedAt)
-	}
-	if r.gate != nil {
-		m.dismissStallOf(job.Class)
-		m.enterGate(r, &job)
-	}
 	m.inFlight++
+	m.count(r, 1)
+	r.requestStart = m.startOf(r)
+	if r.path != nil && !r.isQueued() && r.judgesCalls() {
+		m.awaitPage(r)
+	}
 	m.arrivals++
 	m.publishLoad()
 	return true
@@ -209,20 +202,49 @@ func (m *Meter) Marked() int {
 	return m.marked
 }
 
-// active returns how many requests the origin works on.
-func (m *Meter) active() int { return m.inFlight - m.waiting - m.queue.Len() }
+// count adds a request in its present state to the counts, or removes it if n is -1.
+func (m *Meter) count(r *Metered, n int) {
+	if r.waiting {
+		m.waiting += n
+		return
+	}
+	if r.isPoll {
+		m.polls += n
+	}
+	if r.isQueued() {
+		m.queued += n
+		return
+	}
+	if r.isPoll {
+		m.sentPolls += n
+	}
+	if r.light {
+		m.light += n
+	} else if r.isSlowCall() {
+		m.slowCalls += n
+	}
+	if r.callPath != nil {
+		r.callPath.calls.open += n
+		if !r.light {
+			r.callPath.calls.heavy += n
+		}
+	}
+}
+
+// active returns how many requests the origin probably works on.
+func (m *Meter) active() int { return m.inFlight - m.waiting - m.queued - m.sentPolls }
+
+// working returns how many requests count toward the overload limit.
+func (m *Meter) working() int { return m.inFlight - m.waiting - m.queued - m.light - m.slowCalls }
 
 // load returns the number of active and queued requests.
-func (m *Meter) load() float64 { return float64(m.inFlight - m.waiting) }
+func (m *Meter) load() float64 { return float64(m.inFlight - m.waiting - m.polls) }
 
-func (m *Meter) publishLoad() { m.publishedLoad.Store(int64(m.inFlight - m.waiting)) }
+func (m *Meter) publishLoad() { m.publishedLoad.Store(int64(m.load())) }
 
 // releasePath stops counting a request toward its path.
 func (m *Meter) releasePath(r *Metered) {
 	r.path.inFlight--
-	if r.hasIdlePlace {
-		r.path.idlePlaces.busy--
-	}
 	if r.hasOwnWorker {
 		r.typical.ownWorkers.busy--
 	}
@@ -242,31 +264,16 @@ func (m *Meter) endRequest(r *Metered, now time.Time, result node.Result, took t
 	if r.path != nil {
 		m.releasePath(r)
 	}
-	if r.visitor != 0 {
-		m.polls.releaseVisitor(r.visitor)
-	}
-	if r.waiting {
-		m.waiting--
-	} else if r.light {
-		m.light--
-	} else if r.gate != nil {
-		m.polls.working--
-	}
+	m.count(r, -1)
 	m.publishLoad()
-	wasSent := true
-	if r.gate != nil {
-		wasSent = m.leaveGate(r, result)
-	} else if r.entry != nil {
-		wasSent = m.leaveQueue(m.queue, r, result)
-	}
-	if r.callPath != nil {
-		m.endCall(r, result, wasSent)
-	}
-	if !wasSent {
+	if r.entry != nil && !m.leaveQueue(r, result) {
 		return
 	}
 	if r.path != nil {
 		m.recordWork(r, result)
+	}
+	if r.callPath != nil {
+		m.endCall(r, result)
 	}
 	m.admitQueued()
 	m.admitEarly()
@@ -318,11 +325,10 @@ func (m *Meter) Read(s *node.Service, now time.Time) {
 	m.advance(now)
 	s.Slots = m.slots
 	s.InFlight = m.inFlight
-	queued := m.queue.Len() + m.polls.queued
-	s.Busy = m.inFlight - queued
+	s.Busy = m.inFlight - m.queued
 	s.LoadDetail = node.LoadDetail{
 		Detailed: true, Learned: m.options.Learn, Outlier: m.health.IsOutlier(), Mix: m.health.StatusMix(),
-		Working: m.active(), Streams: m.waiting - m.polls.queued + m.tunnels, Queued: queued,
+		Working: m.active(), Streams: m.waiting + m.sentPolls + m.tunnels, Queued: m.queued,
 	}
 	s.Full = m.options.Connections > 0 && s.Streams >= m.options.Connections
 	s.Served, s.ServeTime = m.served, m.serveTime
@@ -367,8 +373,7 @@ func (m *Meter) advance(now time.Time) {
 	keep := max(1-lost, min(1, 1e-9/m.decayedBusySeconds)) // an idle origin keeps a meaningful ratio
 	m.decayedCompletions *= keep
 	m.decayedBusySeconds = keep*m.decayedBusySeconds + lost*memory*min(float64(m.active()), m.slots)
-	m.loadIntegral += float64(m.inFlight-m.waiting) * dt
+	m.loadIntegral += m.load() * dt
 	m.adjustLimit(dt)
-	m.reviewWaitingCrowd()
-	m.reviewGates(dt)
+	m.reviewCalls()
 }

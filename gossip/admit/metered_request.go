@@ -19,38 +19,43 @@ import (
 type Metered struct {
 	_ [0]sync.Mutex // makes go vet report copies
 	requestStart
-	meter            *Meter              // nil if there is no request
-	path, typical    *pathTime           // see pathTable.find; path is nil for a stream
-	callPath         *pathTime           // see Meter.countCall
-	earlierCalls     int                 // how many of callPath began before it
-	entry            *QueueEntry[waiter] // nil if it was not queued
-	gate             *pollGate           // nil unless it is a supposed long poll
-	visitor          uint64              // not 0 if it has passed a full gate
-	pinned, waiting  bool
-	isFile, isPage   bool
-	isWrite          bool
-	light, mayBePoll bool
-	hasIdlePlace     bool   // it is light only because of path.idlePlaces
-	hasOwnWorker     bool   // it is light only because of typical.ownWorkers
-	isSolo           bool   // no other request for its path was in flight when it began
-	isBesidePolls    bool   // supposed long polls of its path were open when it began
-	waitedLong       bool   // its response time is therefore meaningless
-	marks            uint32 // Meter.marks when it began
-	waitingSince     time.Duration
+	meter           *Meter              // nil if there is no request
+	path, typical   *pathTime           // see pathTable.find; path is nil for a stream
+	callPath        *pathTime           // nil unless it is a call; see Meter.countCall
+	entry           *QueueEntry[waiter] // nil if it was not queued
+	queue           *FairQueue[waiter]  // of entry
+	pinned, waiting bool
+	isFile, isPage  bool
+	isWrite, isPoll bool
+	light           bool
+	hasOwnWorker    bool   // it is light only because of typical.ownWorkers
+	isSolo          bool   // no other request for its path was in flight when it began
+	waitedLong      bool   // its response time is therefore meaningless
+	marks           uint32 // Meter.marks when it began
+	waitingSince    time.Duration
 }
 
-// judgesGates reports whether the request needs a worker, for a time that is known. The short polls
-// of a lively chat look like that too, and must not close the gate of their own path.
-func (r *Metered) judgesGates() bool {
-	return !r.light && !r.mayBePoll && !r.isBesidePolls && r.typical.samples >= minPathSamples
-}
+func (r *Metered) isQueued() bool   { return r.entry != nil && !r.entry.Value.admitted }
+func (r *Metered) isSlowCall() bool { return r.callPath != nil && r.callPath.calls.isSlow }
 
 // requestStart is the state of the origin when a request began.
 type requestStart struct {
-	startedAt    time.Duration
-	concurrency  int    // working requests, including this one
-	gated        int    // those of them that have a gate
-	endedAtStart uint64 // Meter.ended
+	startedAt         time.Duration
+	concurrency       int    // working requests, including this one
+	endedAtStart      uint64 // Meter.ended
+	calls, endedCalls int    // the same two for the calls of its path
+}
+
+// startOf describes the origin for a request that has just been counted there.
+func (m *Meter) startOf(r *Metered) requestStart {
+	s := requestStart{startedAt: m.updatedAt, concurrency: m.working(), endedAtStart: m.ended}
+	if r.light || r.waiting || r.isQueued() || r.isSlowCall() {
+		s.concurrency++
+	}
+	if r.callPath != nil {
+		s.calls, s.endedCalls = r.callPath.calls.open, r.callPath.calls.responses
+	}
+	return s
 }
 
 // Queued reports whether the request must wait for OnAdmit before it is sent to the origin.
@@ -80,12 +85,20 @@ func (r *Metered) OnAdmit(wake func()) {
 func (r *Metered) SkipQueue() {
 	r.meter.mu.Lock()
 	defer r.meter.mu.Unlock()
-	switch {
-	case r.entry.Value.admitted:
-	case r.gate != nil:
-		r.meter.passGate(r.gate, r.entry)
-	default:
+	if r.isQueued() {
 		r.meter.admitEntry(r.entry)
+	}
+}
+
+// MarkPoll sets [Job.Poll] for a request that has already begun.
+func (r *Metered) MarkPoll() {
+	if m := r.meter; m != nil {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.count(r, -1)
+		r.isPoll = true
+		m.count(r, 1)
+		m.publishLoad()
 	}
 }
 
@@ -97,7 +110,9 @@ func (r *Metered) MarkStream(time.Time) {
 	r.meter.mu.Lock()
 	defer r.meter.mu.Unlock()
 	r.meter.releasePath(r)
-	r.path = nil
+	r.meter.count(r, -1)
+	r.path, r.callPath, r.isPoll = nil, nil, false
+	r.meter.count(r, 1)
 }
 
 // Rest marks the request as waiting for the client or for an event. Until Work or End, it counts as
@@ -115,23 +130,13 @@ func (r *Metered) setWaiting(now time.Time, resting bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.advance(now)
-	if r.light && resting {
-		m.light--
-	} else if r.light {
-		m.light++
-	}
-	if r.gate != nil && resting {
-		m.polls.working--
-	} else if r.gate != nil {
-		m.polls.working++
-	}
+	m.count(r, -1)
 	r.waiting = resting
+	m.count(r, 1)
 	if resting {
-		m.waiting++
 		r.waitingSince = m.updatedAt
 		m.admitQueued()
 	} else {
-		m.waiting--
 		r.waitedLong = r.waitedLong || m.updatedAt-r.waitingSince > (m.updatedAt-r.startedAt)/4
 	}
 	m.publishLoad()

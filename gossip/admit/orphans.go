@@ -13,6 +13,9 @@ import (
 // minOrphans is the length of such a run.
 const minOrphans = 4
 
+// maxCacheHits is the share of cache hits up to which an origin counts as having no cache.
+const maxCacheHits = 0.02
+
 // maxOrphanWait bounds that state, in case the origin needs several requests to answer one.
 const maxOrphanWait = 2 * time.Minute
 
@@ -26,7 +29,6 @@ type orphanRun struct {
 // awaitsOrphans reports whether a limited origin is probably busy with orphans. Cache hits would
 // need no worker, so an origin that has them keeps getting requests.
 func (m *Meter) awaitsOrphans() bool {
-	const maxCacheHits = 0.02
 	return m.limiter.limit > 0 && m.orphans.count >= minOrphans && m.evidence.cacheHits < maxCacheHits &&
 		m.updatedAt-m.orphans.since < maxOrphanWait
 }
@@ -44,7 +46,7 @@ func (m *Meter) recordOrphan(r *Metered, result node.Result) {
 	switch {
 	case result != node.GaveUp:
 		m.orphans.count = 0
-	case !r.mayBePoll && m.updatedAt-r.startedAt > minClientTimeout:
+	case m.updatedAt-r.startedAt > minClientTimeout:
 		m.orphans.count++
 		if m.orphans.count == minOrphans {
 			m.orphans.since = m.updatedAt

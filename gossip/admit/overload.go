@@ -18,6 +18,7 @@ const (
 	reasonOutgrown   limitReason = "the backlog of its slow web server had tripled"
 	reasonEarlySlow  limitReason = "a backlog slowed its web server before its normal load was known"
 	reasonFarmQueues limitReason = "its web server had a backlog while other members were overloaded"
+	reasonSilent     limitReason = "its web server had stopped responding"
 	reasonInherited  limitReason = "the agent had a limit before its upgrade"
 )
 
@@ -33,6 +34,8 @@ const (
 	outgrownBacklog = 3
 	// youngBacklog is how long the state before a backlog is a valid comparison.
 	youngBacklog = 30 * time.Second
+	// maxSilence is how long an origin with a large backlog gets requests without any response.
+	maxSilence = 5 * time.Second
 	// backlogEndPeriod is how long a backlog must be gone for a suspension to end.
 	backlogEndPeriod = 2 * calmPeriod
 )
@@ -59,6 +62,9 @@ func (m *Meter) adjustLimit(dt float64) {
 	working := m.working()
 	switch slots := min(e.slots, m.slots); {
 	case !m.options.Protect:
+	case l.limit > 0 && l.reason == reasonSilent && !l.hasHeld && e.respondedAt > l.silentAt && e.abandoned < minAbandoned:
+		l.suspendForStall(now) // it is only slow, or has paused briefly
+		m.admitQueued()
 	case m.awaitsOrphans(): // an experiment would measure them, and not the limit
 		l.hold(min(l.limit, l.base), round{}, now, shortHoldPeriod)
 		m.admitQueued()
@@ -66,7 +72,6 @@ func (m *Meter) adjustLimit(dt float64) {
 		e.decay(0)
 		l.advance(dt, working)
 		l.review(now, working, m.queue.Len(), e.isCollapsed())
-		m.reviewChatTrial()
 		m.admitQueued()
 	case e.slots > 0 && working > normalConcurrency(slots):
 		e.advanceBacklog(dt, m.meanCost)
@@ -99,12 +104,25 @@ func (b backlog) isHuge() bool       { return b.working >= hugeBacklog*b.normal 
 func (b backlog) isLong() bool {
 	e := &b.meter.evidence
 	mayBePolls := (e.hasIdleCrowd() && !e.isClearlySlow()) || e.respondsToArrivals()
-	return b.isLarge() && float64(b.working) >= e.completions/e.elapsed*minBacklogDuration.Seconds() && !mayBePolls
+	return b.isLarge() && b.takesLong() && !mayBePolls
+}
+
+func (b backlog) takesLong() bool {
+	e := &b.meter.evidence
+	return float64(b.working) >= e.completions/e.elapsed*minBacklogDuration.Seconds()
+}
+
+// isSilent reports whether a stalled origin has stopped altogether, so that it will have to work off
+// each further request. One that has responded slowly in this backlog gets longer.
+func (b backlog) isSilent() bool {
+	e := &b.meter.evidence
+	return b.isLarge() && e.cacheHits < maxCacheHits && b.meter.updatedAt-max(e.respondedAt, e.calmAt) > maxSilence+e.longestGap
 }
 
 // isSaturating reports whether a rise in demand has caused a long backlog and slow responses.
 func (b backlog) isSaturating() bool {
-	return b.isLong() && b.meter.evidence.isSaturated() && b.meter.evidence.hasMoreArrivals()
+	e := &b.meter.evidence
+	return b.isLong() && e.isSaturated() && e.hasMoreArrivals() && (e.completions >= e.usualCount() || e.hasFarMoreArrivals())
 }
 
 // staysSlow reports whether the backlog has been a flood on average, with slow responses.
@@ -122,17 +140,20 @@ func (m *Meter) judgeBacklog(b backlog) {
 		m.startLimit(l.base, reasonCollapsed)
 	case e.servesFromCache() && b.age() <= youngBacklog:
 		// A queue would delay the cache hits too. That pays only if the backlog lasts.
+	case l.state == limitSuspended && l.tolerated == 0 && b.isSilent():
+		m.startLimit(l.base, reasonSilent)
+		l.silentAt = now
 	case l.state == limitSuspended:
 		m.judgeSuspendedBacklog(b)
 	case e.baselineSamples < minBaselineSamples || now-m.firstRequestAt < calmPeriod:
 		m.judgeBacklogWithoutBaseline(b)
-	case e.isStalled() && b.isLarge():
+	case e.isStalled() && b.isLarge(), e.beganInSilence(m.meanCost) && !e.hasSurged:
 		l.suspendForStall(now)
-	case now < l.provenUntil && b.isLong() && b.isFlood() && e.hasMoreArrivals():
+	case now < l.provenUntil && b.takesLong() && b.isFlood() && e.hasMoreArrivals():
 		m.startLimit(l.base, reasonRecurring) // before the whole flood is at the origin
 	case b.age() <= youngBacklog && b.isSaturating():
 		m.startLimit(l.base, reasonSaturated)
-	case b.age() <= youngBacklog && b.isHuge() && b.isLong() && e.isSaturated():
+	case b.age() <= youngBacklog && b.isHuge() && b.isLong() && e.isSaturated() && e.hasSurged:
 		m.startLimit(l.base, reasonHuge) // clients that wait for each response soon arrive no faster
 	case b.age() > max(youngBacklog, l.suspension) && b.staysSlow():
 		m.startLimit(b.experimentLimit(), reasonStaysSlow) // demand has grown too slowly to show
@@ -147,14 +168,17 @@ func (b backlog) experimentLimit() int { return b.working / 2 }
 func (m *Meter) judgeSuspendedBacklog(b backlog) {
 	l := &m.limiter
 	switch wasStall := l.tolerated == 0; {
-	case wasStall && b.isSaturating():
+	case wasStall && m.evidence.hasSurged && b.isLong() && (m.evidence.isSaturated() || m.evidence.isClearlySlow()):
 		m.startLimit(l.base, reasonSaturated)
+	case wasStall && m.evidence.abandoned > manyAbandoned && b.isLong() && m.evidence.isClearlySlow():
+		m.startLimit(l.base, reasonCollapsed)
+	case wasStall && m.evidence.copes():
+	case !wasStall && b.working > outgrownBacklog*l.tolerated && b.isLong() && m.evidence.isClearlySlow():
+		m.startLimit(l.tolerated, reasonOutgrown)
 	case m.updatedAt > l.until && b.staysSlow():
 		// Only an experiment can tell whether the slowness is the cause of the backlog or its
 		// effect.
 		m.startLimit(b.experimentLimit(), reasonStaysSlow)
-	case !wasStall && b.working > outgrownBacklog*l.tolerated && b.isLong() && m.evidence.isClearlySlow():
-		m.startLimit(l.tolerated, reasonOutgrown)
 	}
 }
 
@@ -186,5 +210,4 @@ func (m *Meter) startLimit(limit int, reason limitReason) {
 	l.isSilent = false
 	l.lostRate = 0
 	m.evidence.slowdowns = moments{}
-	m.startChatTrial()
 }

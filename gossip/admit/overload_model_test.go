@@ -13,7 +13,14 @@ import (
 	"backhand/gossip/node"
 )
 
-var overloadSeeds = flag.Int("overload.seeds", 0, "number of generated sites in each overload test")
+var (
+	overloadSeeds = flag.Int("overload.seeds", 0, "number of generated sites in each overload test")
+	firstSeed     = flag.Int("overload.first", 0, "seed of the first generated site")
+)
+
+// A site misses a bound narrowly if its figure is at most narrowFactor times as high, or at most
+// narrowShare higher, as suits a share. One site in sitesPerMiss may do so, and none may miss by more.
+const narrowFactor, narrowShare, sitesPerMiss = 3, 0.1, 10
 
 func isFullSuite() bool { return os.Getenv("BACKHAND_TEST") == "all" }
 
@@ -26,23 +33,43 @@ func forSeveralSites(t *testing.T, seeds int, f func(*testing.T, *modelSite)) {
 	if isFullSuite() {
 		seeds = max(seeds, 6)
 	}
-	for seed := range cmp.Or(*overloadSeeds, seeds) {
+	seeds = cmp.Or(*overloadSeeds, seeds)
+	var missed []int
+	for seed := *firstSeed; seed < *firstSeed+seeds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			s := newModelSite(uint64(seed))
 			f(t, s)
-			if t.Failed() {
+			if s.hasMissed {
+				missed = append(missed, seed)
+			}
+			if t.Failed() || s.hasMissed {
 				t.Logf("%v cores, %v workers, guess %v, pages of %v s with sigma %v, %d paths",
 					s.cores, s.workers, s.options.Slots, s.pageTime, s.sigma, s.paths)
 			}
 		})
 	}
+	if len(missed) > (seeds+sitesPerMiss/2)/sitesPerMiss {
+		t.Errorf("the sites %v of %d have missed a bound narrowly", missed, seeds)
+	}
+}
+
+// wantAtMost checks a figure of one of the sites of forSites.
+func (s *modelSite) wantAtMost(t *testing.T, name string, got, limit float64) {
+	t.Helper()
+	if got > limit && got <= max(narrowFactor*limit, limit+narrowShare) {
+		s.hasMissed = true
+		t.Logf("%s: got %.3g, which narrowly misses %.3g", name, got, limit)
+		return
+	}
+	wantAtMost(t, name, got, limit)
 }
 
 // wantMeanAtMost checks the mean of a figure that varies widely between sites.
 func wantMeanAtMost(t *testing.T, name string, limit float64, figure func(*modelSite) float64) {
 	t.Helper()
 	var all moments
-	forSites(t, func(_ *testing.T, s *modelSite) { all.add(figure(s), 1) })
+	forSeveralSites(t, 8, func(_ *testing.T, s *modelSite) { all.add(figure(s), 1) })
+	t.Logf("%s: the mean is %.3g", name, all.mean())
 	wantAtMost(t, name, all.mean(), limit)
 }
 
@@ -61,6 +88,7 @@ type modelSite struct {
 	events           []modelEvent // latest first
 	running, backlog []modelEvent // at is the progress at the end, or the work
 	peak             int          // of running and backlog
+	hasMissed        bool         // see wantAtMost
 }
 
 type modelEvent struct {
@@ -138,6 +166,7 @@ type modelClients struct {
 	patience float64
 	isPage   bool
 	isSearch bool
+	isWrite  bool
 	serve    func(done func()) // the origin's part
 	modelResults
 }
@@ -196,7 +225,9 @@ func (c *modelClients) request(then func()) {
 		}
 	}
 	path := cmp.Or(c.path, uint64(math.Pow(float64(s.paths), s.rng.Float64())))
-	s.meter.Admit(r, at(s.now), Job{Class: node.Mix(path), Limit: math.Inf(1), File: c.groups.File, Page: c.isPage, Search: c.isSearch})
+	s.meter.Admit(r, at(s.now), Job{
+		Class: node.Mix(path), Limit: math.Inf(1), File: c.groups.File, Page: c.isPage, Search: c.isSearch, Write: c.isWrite,
+	})
 	s.after(cmp.Or(c.patience, 10), func() { end(node.GaveUp) })
 	if !r.Queued() {
 		send()

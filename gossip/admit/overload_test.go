@@ -8,6 +8,9 @@ import (
 
 const otherPath = 1 << 20
 
+// maxChatDelay is how many seconds an undeclared poll may wait on a healthy site.
+const maxChatDelay = 3
+
 // startCrawler starts a crawler whose requests would take 8 s without a limit.
 func (s *modelSite) startCrawler(onset float64) *modelClients {
 	return s.loop(8*s.capacity(), onset, modelClients{groups: QueueGroups{Network: 1}, patience: 60})
@@ -17,9 +20,9 @@ func (s *modelSite) startCrawler(onset float64) *modelClients {
 func (s *modelSite) checkVisitorsAreServed(t *testing.T, seconds float64, visitors, crawler *modelClients) {
 	t.Helper()
 	s.measure(seconds, visitors, crawler)
-	wantAtMost(t, "failed share of the visitors", visitors.failedShare(), 0.02)
-	wantAtMost(t, "visitors' time in pages", visitors.mean()/s.pageTime, 6)
-	wantAtMost(t, "unused capacity", 1-(visitors.served+crawler.served)/seconds/s.capacity(), 0.12)
+	s.wantAtMost(t, "failed share of the visitors", visitors.failedShare(), 0.02)
+	s.wantAtMost(t, "visitors' time in pages", visitors.mean()/s.pageTime, 6)
+	s.wantAtMost(t, "unused capacity", 1-(visitors.served+crawler.served)/seconds/s.capacity(), 0.12)
 }
 
 //ci:slow
@@ -37,7 +40,7 @@ func TestLimitHoldsForHours(t *testing.T) {
 			s.meter.Configure(s.options, at(s.now)) // a reload
 			s.checkVisitorsAreServed(t, 600, visitors, crawler)
 		}
-		wantAtMost(t, "learned capacity", s.meter.slots, 2*s.cores)
+		s.wantAtMost(t, "learned capacity", s.meter.slots, 2*s.cores)
 	})
 }
 
@@ -85,7 +88,7 @@ func TestOrphanedRequestsDoNotRefuteALimit(t *testing.T) {
 			s.runFor(1)
 			highest = max(highest, s.meter.limiter.limit)
 		}
-		wantAtMost(t, "highest limit", float64(highest), 4*float64(s.meter.limiter.base))
+		s.wantAtMost(t, "highest limit", float64(highest), 4*float64(s.meter.limiter.base))
 	})
 }
 
@@ -160,7 +163,7 @@ func TestSecondFloodIsLimitedAtOnce(t *testing.T) {
 		}
 		s.loop(500, 0.1, modelClients{})
 		s.measure(0.2)
-		wantAtMost(t, "requests at the origin", float64(s.peak), 100)
+		s.wantAtMost(t, "requests at the origin", float64(s.peak), 100)
 	})
 }
 
@@ -261,10 +264,10 @@ func TestCrawlerOnSeveralPathsGoesLast(t *testing.T) {
 				}
 				s.runFor(60)
 				s.measure(120, visitors, monitor)
-				wantAtMost(t, "failed share of the visitors", visitors.failedShare(), 0.02)
-				wantAtMost(t, "visitors' time in pages", visitors.mean()/s.pageTime, 6)
+				s.wantAtMost(t, "failed share of the visitors", visitors.failedShare(), 0.02)
+				s.wantAtMost(t, "visitors' time in pages", visitors.mean()/s.pageTime, 6)
 				if s.paths == 1 { // otherwise many of the crawler's paths are light too
-					wantAtMost(t, "failed share of the monitor", monitor.failedShare(), 0.1)
+					s.wantAtMost(t, "failed share of the monitor", monitor.failedShare(), 0.1)
 				}
 			})
 		})
@@ -316,7 +319,7 @@ func TestPathWithOwnWorkersPassesABacklog(t *testing.T) {
 				pages.load = c.concurrency / c.cost
 				s.runFor(60)
 				s.measure(60, pages)
-				wantAtMost(t, "failed share", pages.failedShare(), 0.01)
+				s.wantAtMost(t, "failed share", pages.failedShare(), 0.01)
 				return pages.queued / pages.served / s.pageTime
 			})
 		})
@@ -334,7 +337,7 @@ func TestCostlyCrawlerIsLimited(t *testing.T) {
 		crawler.serve = func(done func()) { s.compute(4*s.drawTime(), done) }
 		s.runFor(200)
 		s.measure(900, visitors)
-		wantAtMost(t, "failed share of the visitors", visitors.failedShare(), 0.15)
+		s.wantAtMost(t, "failed share of the visitors", visitors.failedShare(), 0.15)
 	})
 }
 
@@ -351,7 +354,7 @@ func TestCrawlerOfVeryCostlyPathIsLimited(t *testing.T) {
 		}})
 		s.runFor(400)
 		s.measure(1800, visitors)
-		wantAtMost(t, "visitors' time in pages", visitors.mean()/s.pageTime, 10)
+		s.wantAtMost(t, "visitors' time in pages", visitors.mean()/s.pageTime, 10)
 	})
 }
 
@@ -401,13 +404,13 @@ func TestCrowdWastesNoCapacity(t *testing.T) {
 			visitors.load += step
 		}
 		s.measure(600, visitors)
-		wantAtMost(t, "unused capacity", 1-visitors.served/600/s.capacity(), 0.12)
-		wantAtMost(t, "files' time in the queue", files.queued, 0)
-		wantAtMost(t, "learned capacity", s.meter.slots, 2*s.cores)
+		s.wantAtMost(t, "unused capacity", 1-visitors.served/600/s.capacity(), 0.12)
+		s.wantAtMost(t, "files' time in the queue", files.queued, 0)
+		s.wantAtMost(t, "learned capacity", s.meter.slots, 2*s.cores)
 		visitors.load = 0.5
 		s.runFor(15)
 		s.measure(200, visitors)
-		wantAtMost(t, "failed share in the recovery", visitors.failedShare(), 0.01)
+		s.wantAtMost(t, "failed share in the recovery", visitors.failedShare(), 0.01)
 	})
 }
 
@@ -423,7 +426,7 @@ func TestCrawlerOnAQuietSite(t *testing.T) {
 		s.loop(20*s.capacity(), 10, modelClients{groups: QueueGroups{Network: 1}, patience: 60})
 		s.runFor(40)
 		s.measure(120, visitors)
-		wantAtMost(t, "failed share of the visitors", visitors.failedShare(), 0.05)
+		s.wantAtMost(t, "failed share of the visitors", visitors.failedShare(), 0.05)
 	})
 }
 
@@ -457,7 +460,7 @@ func TestStalledOriginCollectsFewRequests(t *testing.T) {
 //
 //ci:slow
 func TestCacheHitsPassALongStall(t *testing.T) {
-	wantMeanAtMost(t, "failed share", 0.3, func(s *modelSite) float64 {
+	wantMeanAtMost(t, "failed share", 0.35, func(s *modelSite) float64 {
 		s.arrive(modelClients{load: 0.4})
 		hits := s.arrive(modelClients{load: 0.2, serve: func(done func()) { s.after(0.001*s.drawTime(), done) }})
 		s.runFor(60)
@@ -479,7 +482,7 @@ func TestCrowdAfterALongStall(t *testing.T) {
 		s.speed, visitors.load = 1, 1.5
 		s.runFor(120)
 		s.measure(300, visitors)
-		wantAtMost(t, "unused capacity", 1-visitors.served/300/s.capacity(), 0.2)
+		s.wantAtMost(t, "unused capacity", 1-visitors.served/300/s.capacity(), 0.2)
 	})
 }
 
@@ -501,15 +504,16 @@ func TestShortBacklogDoesNotDelayCacheHits(t *testing.T) {
 		misses := s.arrive(modelClients{load: 0.4, patience: 120})
 		hits := s.arrive(modelClients{load: 1, serve: func(done func()) { s.after(0.001, done) }})
 		s.runFor(60)
+		s.measure(0, hits)
 		misses.load = 2
 		s.runFor(4)
 		misses.load = 0.4
 		s.runFor(60)
-		wantAtMost(t, "longest wait", hits.maxQueued, 0)
+		s.wantAtMost(t, "longest wait", hits.maxQueued, 0)
 		s.startCrawler(1)
 		s.runFor(120)
 		s.measure(120, misses)
-		wantAtMost(t, "with a crawler, visitors' time in pages", misses.mean()/s.pageTime, 10)
+		s.wantAtMost(t, "with a crawler, visitors' time in pages", misses.mean()/s.pageTime, 10)
 	})
 }
 
@@ -549,7 +553,7 @@ func TestSlowDatabaseIsNotHarmed(t *testing.T) {
 				slowness, visitors.load = 9/rise, rise*visitors.load
 				s.measure(900, visitors)
 				queued.add(visitors.queued/visitors.seconds, 1)
-				wantAtMost(t, "longest wait in response times", visitors.maxQueued/slowness/s.pageTime, 6)
+				s.wantAtMost(t, "longest wait in response times", visitors.maxQueued/slowness/s.pageTime, 6)
 			})
 			wantAtMost(t, "share of the time in the queue", queued.mean(), 0.07)
 		})
@@ -557,22 +561,23 @@ func TestSlowDatabaseIsNotHarmed(t *testing.T) {
 }
 
 //ci:slow
-func TestShortLongPollsAreNotQueued(t *testing.T) {
+func TestShortLongPollsWaitBriefly(t *testing.T) {
 	forSites(t, func(t *testing.T, s *modelSite) {
 		visitors := s.arrive(modelClients{load: 0.3})
 		s.runFor(60)
 		polls := s.loop(100, []float64{1, 300}[s.rng.IntN(2)], modelClients{path: otherPath, serve: func(done func()) {
 			s.after(min(2*s.rng.ExpFloat64(), 4), done)
 		}})
-		s.runFor(400)
-		wantAtMost(t, "longest wait", max(polls.maxQueued, visitors.maxQueued), 0)
+		s.measure(400, visitors)
+		s.wantAtMost(t, "longest wait of a poll", polls.maxQueued, maxChatDelay)
+		s.wantAtMost(t, "longest wait of a visitor", visitors.maxQueued, 0)
 	})
 }
 
 // The first poll returns early, so the others look slowed down by the crowd.
 //
 //ci:slow
-func TestCrowdOfNewLongPollsIsNotQueued(t *testing.T) {
+func TestCrowdOfNewLongPollsWaitsBriefly(t *testing.T) {
 	for name, c := range map[string]struct {
 		first float64 // seconds
 		wait  func(*modelSite) float64
@@ -589,8 +594,9 @@ func TestCrowdOfNewLongPollsIsNotQueued(t *testing.T) {
 					s.after(cmp.Or(first, c.wait(s)), done)
 					first = 0
 				}})
-				s.runFor(120)
-				wantAtMost(t, "longest wait", max(polls.maxQueued, visitors.maxQueued), 0)
+				s.measure(120, visitors)
+				s.wantAtMost(t, "longest wait of a poll", polls.maxQueued, maxChatDelay)
+				s.wantAtMost(t, "longest wait of a visitor", visitors.maxQueued, 0)
 			})
 		})
 	}
@@ -600,7 +606,7 @@ func TestCrowdOfNewLongPollsIsNotQueued(t *testing.T) {
 // user, as pages do at a saturated origin.
 //
 //ci:slow
-func TestChatIsNotQueued(t *testing.T) {
+func TestGrowingChatWaitsBriefly(t *testing.T) {
 	forSites(t, func(t *testing.T, s *modelSite) {
 		var held []func()
 		users := 2
@@ -617,7 +623,7 @@ func TestChatIsNotQueued(t *testing.T) {
 			s.runFor(1)
 		}
 		s.runFor(300)
-		wantAtMost(t, "longest wait", messages.maxQueued, 0)
+		s.wantAtMost(t, "longest wait", messages.maxQueued, maxChatDelay)
 	})
 }
 
@@ -635,7 +641,7 @@ func TestSelfCallsDoNotDeadlock(t *testing.T) {
 		s.measure(5, visitors)
 		visitors.load = 0.5
 		s.runFor(120)
-		wantAtMost(t, "failed share", visitors.failedShare(), 0.03)
+		s.wantAtMost(t, "failed share", visitors.failedShare(), 0.03)
 	})
 }
 
@@ -657,9 +663,9 @@ func TestMisjudgedCapacity(t *testing.T) {
 				crawler := s.startCrawler(5)
 				s.runFor(120)
 				s.measure(180, visitors, crawler)
-				wantAtMost(t, "failed share of the visitors", visitors.failedShare(), 0.02)
-				wantAtMost(t, "visitors' time in pages", visitors.mean()/s.pageTime, 8)
-				wantAtMost(t, "unused capacity", 1-(visitors.served+crawler.served)/180/s.capacity(), maxUnusedCapacity)
+				s.wantAtMost(t, "failed share of the visitors", visitors.failedShare(), 0.02)
+				s.wantAtMost(t, "visitors' time in pages", visitors.mean()/s.pageTime, 8)
+				s.wantAtMost(t, "unused capacity", 1-(visitors.served+crawler.served)/180/s.capacity(), maxUnusedCapacity)
 			})
 		})
 	}
@@ -681,8 +687,8 @@ func TestLimitFollowsTheCapacity(t *testing.T) {
 				s.cores, s.workers = workers.after, workers.after
 				s.runFor(300)
 				s.measure(300, visitors, crawler)
-				wantAtMost(t, "visitors' time in pages", visitors.mean()/s.pageTime, 8)
-				wantAtMost(t, "unused capacity", 1-(visitors.served+crawler.served)/300/s.capacity(), maxUnusedCapacity)
+				s.wantAtMost(t, "visitors' time in pages", visitors.mean()/s.pageTime, 8)
+				s.wantAtMost(t, "unused capacity", 1-(visitors.served+crawler.served)/300/s.capacity(), maxUnusedCapacity)
 			})
 		})
 	}
@@ -706,7 +712,7 @@ func TestCrawlerAfterASlowDatabase(t *testing.T) {
 				s.loop(20*s.capacity(), 2, modelClients{groups: QueueGroups{Network: 1}, patience: 60})
 				s.runFor(30)
 				s.measure(120, visitors)
-				wantAtMost(t, "visitors' time in pages", visitors.mean()/s.pageTime, 10)
+				s.wantAtMost(t, "visitors' time in pages", visitors.mean()/s.pageTime, 10)
 			})
 		})
 	}

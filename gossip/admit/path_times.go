@@ -3,7 +3,6 @@ package admit
 import (
 	"cmp"
 	"math"
-	"time"
 )
 
 // pathTable holds the typical response time of each frequent Job.Class, so that a change in the mix
@@ -12,7 +11,7 @@ type pathTable struct {
 	pages                [96]pathTime
 	files                [32]pathTime
 	rarePages, rareFiles pathTime
-	// keepsKnown is set during a backlog, a limit or a queue at a gate. A crawler's requests then hold
+	// keepsKnown is set during a backlog, a limit or a queue. A crawler's requests then hold
 	// most entries, and no typical time can be learned again.
 	keepsKnown bool
 }
@@ -28,13 +27,9 @@ type pathTime struct {
 	variance         float64 // of their logarithms
 	missSeconds      float64 // their recent mean without cache hits
 
-	recentSeconds float64       // the recent mean of all responses, at any concurrency
-	soloSeconds   float64       // the time of the last request that found the path idle; see crowdSlowdown
-	timelyAt      time.Duration // when the last call began that ended in about its typical time
-	ownWorkers    ownWorkers
-	calls         callFlow
-	idlePlaces    idlePlaces
-	hasPages      bool // a browser has loaded it as a page
+	soloSeconds float64 // the time of the last request that found the path idle; see crowdSlowdown
+	ownWorkers  ownWorkers
+	calls       pathCalls
 }
 
 func (t *pathTable) rare(isFile bool) *pathTime {
@@ -63,19 +58,6 @@ func (t *pathTable) find(job *Job) (own, typical *pathTime) {
 	return own, rare
 }
 
-// known returns the entry of a class that is no file, or nil if its time is not known.
-func (t *pathTable) known(class uint64) *pathTime {
-	entries := placesOf(t.pages[:], class)
-	for i := range entries {
-		if entries[i].isOf(class) && entries[i].samples >= minPathSamples {
-			return &entries[i]
-		}
-	}
-	return nil
-}
-
-func (p *pathTime) isOf(class uint64) bool { return p.key == uint32(class>>32) }
-
 // placesOf returns the entries that a class may use.
 func placesOf(entries []pathTime, class uint64) []pathTime {
 	const ways = 4
@@ -93,7 +75,7 @@ func claimEntry(entries []pathTime, key uint32, keepKnown bool) (least *pathTime
 			p.credit = min(p.credit+1, maxCredit)
 			return p
 		}
-		isKept := p.inFlight > 0 || p.calls.open > 0 || (keepKnown && p.samples >= minPathSamples)
+		isKept := p.inFlight > 0 || p.calls.isWatched || (keepKnown && p.samples >= minPathSamples)
 		if !isKept && (least == nil || p.credit < least.credit) {
 			least = p
 		}
@@ -164,7 +146,7 @@ func (p *pathTime) crowdSlowdown(seconds, level, ended, slots float64) (slowdown
 	if ahead := level - maxError*slots; ended < minWaited*ahead {
 		p.soloSeconds = 0
 	}
-	if p.soloSeconds == 0 || p.soloSeconds > maxWorkSeconds || seconds > maxError*p.soloSeconds*level/slots {
+	if p.soloSeconds == 0 || p.soloSeconds > maxQuickSeconds || seconds > maxError*p.soloSeconds*level/slots {
 		return 0, false
 	}
 	// A smaller bound shows nothing, and would only dilute the evidence from other paths.

@@ -51,6 +51,10 @@ type Rules struct {
 	// route, or else as the farm; see [backhand/proxy.Settings.UnpinnedFarms].
 	Sticky *bool
 
+	// LongPoll declares that the route's calls wait for an event, so that they are no load and pass
+	// every queue. It does not apply to page loads and files. nil: as the enclosing route.
+	LongPoll *bool
+
 	// Hold is how long a request waits while its farm has no usable member, before fallbacks and
 	// error pages apply. 0: inherit; <0: no wait.
 	Hold time.Duration

@@ -100,6 +100,7 @@ func (d *description) addOtherRules(cfg *config.Config, r *route.Rules) {
 	add(d, "response_head", int64(r.ResponseHead))
 	add(d, "buffer", string(r.Buffer))
 	addOptional(d, "sticky", r.Sticky)
+	addOptional(d, "long_poll", r.LongPoll)
 	add(d, "hold", int64(r.Hold))
 	addOptional(d, "retry_404", r.Retry404)
 	add(d, "keep_copies", int64(r.KeepCopies))

@@ -63,10 +63,11 @@ type Request struct {
 	KeepCopies    time.Duration // not positive: no copies
 	Buffer        string        // a route.Buffering
 	Sticky        *bool         // nil: as the farm says
-	UpstreamHost  string        // the Host for members; "": the client's
-	UpstreamPath  []byte        // nil: not rewritten
-	UpstreamQuery []byte        // with its question mark; nil: not rewritten
-	HasDispatcher bool          // see Dispatcher
+	IsLongPoll    bool
+	UpstreamHost  string // the Host for members; "": the client's
+	UpstreamPath  []byte // nil: not rewritten
+	UpstreamQuery []byte // with its question mark; nil: not rewritten
+	HasDispatcher bool   // see Dispatcher
 
 	response Response // here, so that passing its address does not allocate
 }

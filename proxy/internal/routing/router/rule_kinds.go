@@ -96,6 +96,9 @@ var ruleKinds = []ruleKind{
 	{"sticky", false, narrowestRoute, 0, func(r *ruleInput) (filter.Filter, bool) {
 		return limit.Sticky{IsOn: r.Sticky}, r.Sticky != nil
 	}},
+	{"long_poll", false, narrowestRoute, 0, func(r *ruleInput) (filter.Filter, bool) {
+		return limit.LongPoll(r.LongPoll != nil && *r.LongPoll), r.LongPoll != nil
+	}},
 	{"keep_copies", false, narrowestRoute, 0, func(r *ruleInput) (filter.Filter, bool) {
 		return copies.Keep(r.KeepCopies), r.KeepCopies != 0
 	}},

@@ -1,11 +1,8 @@
 package admit
 
 import (
-	"math"
+	"fmt"
 	"testing"
-	"time"
-
-	"backhand/gossip/node"
 )
 
 // modelChat holds one poll per user, as BOSH does. A message is the sender's next poll. Once it is
@@ -96,7 +93,7 @@ func TestSlowChatWaitsBriefly(t *testing.T) {
 					chat.join()
 				}
 				s.runFor(100)
-				wantAtMost(t, "longest wait", max(chat.longestWait, pages.maxQueued), 3)
+				s.wantAtMost(t, "longest wait", max(chat.longestWait, pages.maxQueued), 3)
 			})
 		})
 	}
@@ -138,131 +135,57 @@ func TestLullsDoNotStopAChat(t *testing.T) {
 					return s.rng.ExpFloat64() * c.gap
 				})
 				s.runFor(300)
-				wantAtMost(t, "longest wait", chat.longestWait, 3)
+				s.wantAtMost(t, "longest wait", chat.longestWait, 3)
 			})
 		})
 	}
 }
 
-// A crawler's calls end one at a time, at intervals that would suit any fixed pause of the trial.
-func TestWorkIsNoChat(t *testing.T) {
-	for interval := 100 * time.Millisecond; interval < 2*time.Second; interval += 50 * time.Millisecond {
-		m, open := meterInChatTrial(t)
-		for step := 1; m.chat.isRunning() && len(open) > 0; step++ {
-			now := time.Duration(step) * 10 * time.Millisecond
-			m.WorkLoad(at(now.Seconds()))
-			if now%interval == 0 {
-				open[0].End(at(now.Seconds()), node.Completed, 0, false)
-				open = open[1:]
-			}
-			if m.limiter.limit == 0 {
-				t.Fatalf("responses every %v ended the limit after %v", interval, now)
-			}
+// startPolls starts clients whose polls end with an event, or after 25 s.
+func (s *modelSite) startPolls(clients, eventGap float64) *modelClients {
+	return s.loop(clients, 1, modelClients{path: otherPath, patience: 60, serve: func(done func()) {
+		s.after(min(eventGap*s.rng.ExpFloat64(), 25), done)
+	}})
+}
+
+// The polls begin before the first page, as after a restart at night.
+//
+//ci:slow
+func TestLongPollsHideNoCrawler(t *testing.T) {
+	for _, clients := range []float64{1, 6, 30} {
+		for _, eventGap := range []float64{3, 10, 3600} {
+			t.Run(fmt.Sprint(clients, " with events after ", eventGap), func(t *testing.T) {
+				wantMeanAtMost(t, "failed share of the visitors", 0.05, func(s *modelSite) float64 {
+					s.startPolls(clients, eventGap)
+					s.runFor(600)
+					visitors := s.arrive(modelClients{load: 0.1, isPage: true})
+					s.runFor(200)
+					s.arrive(modelClients{load: 2, isPage: true, patience: 30, groups: QueueGroups{Network: 1}})
+					s.measure(90, visitors)
+					return visitors.failedShare()
+				})
+			})
 		}
 	}
 }
 
-// A crawler's flood silences a busy origin too, which has to work off whatever is released.
-func TestFirstReleaseIsSmall(t *testing.T) {
-	m := openMeter()
-	admit(m, at(0), 1, 200)
-	m.startLimit(minLimit, reasonSaturated)
-	admit(m, at(0), 1, 200)
-	m.WorkLoad(at(m.chat.pause.Seconds() + 0.1))
-	if got := m.working() - 200; got != firstRelease {
-		t.Errorf("%d requests were released, want %d", got, firstRelease)
-	}
-}
-
-func TestChatTrialAddsFewRequestsToASilentOrigin(t *testing.T) {
-	m, _ := meterInChatTrial(t)
-	m.limiter.responseGap = 60 // so that the silence does not raise the limit
-	before := m.working()
-	for step := range 240 {
-		m.WorkLoad(at(float64(step) / 4))
-	}
-	if want := before + before/2 + maxFutileReleases; m.working() <= before || m.working() > want || m.chat.isRunning() {
-		t.Errorf("got %d requests at the origin and the trial %+v, want %d to %d and none", m.working(), m.chat, before+1, want)
-	}
-}
-
-// meterInChatTrial returns a meter whose limit has just begun, and the calls at its origin. More
-// are queued.
-func meterInChatTrial(t *testing.T) (*Meter, []Metered) {
-	m := openMeter()
-	open, _ := admit(m, at(0), 1, 20)
-	m.startLimit(minLimit, reasonSaturated)
-	if !m.chat.isRunning() {
-		t.Fatal("no trial has begun")
-	}
-	admit(m, at(0), 1, 100)
-	return m, open
-}
-
-// Flowing streams are a backlog without a path.
-func TestLimitOnStreamsHasNoChatTrial(t *testing.T) {
-	m := openMeter()
-	streams, _ := admitJobs(m, at(0), Job{Stream: true}, 20)
-	for i := range streams {
-		streams[i].Work(at(0))
-	}
-	m.startLimit(minLimit, reasonFarmQueues)
-	if m.chat.isRunning() {
-		t.Error("a trial has begun")
-	}
-}
-
-// labWrite is a request that needs so little time that it passes any limit.
-var labWrite = Job{Class: node.Mix(4), Limit: math.Inf(1), Write: true}
-
-// newTrialLab returns a meter whose limit has just begun, and the calls at its origin.
-func newTrialLab() (*meterLab, []*Metered) {
-	l := newMeterLab()
-	for range 10 {
-		l.sendWrite()
-	}
-	l.serveCalls(40, 1)
-	open := l.start(labCall, 20)
-	l.startLimit(minLimit, reasonSaturated)
-	return l, open
-}
-
-func (l *meterLab) sendWrite() {
-	r := l.start(labWrite, 1)[0]
-	l.now = l.now.Add(time.Millisecond)
-	r.End(l.now, node.Completed, time.Millisecond, false)
-}
-
-// No poll is queued yet, so the trial has nothing to release.
-func TestMessagesThatPassTheQueueShowAChat(t *testing.T) {
-	l, open := newTrialLab()
-	for range chatScore {
-		l.wait(3 * time.Second)
-		l.sendWrite()
-		l.endAfter(100*time.Millisecond, node.Completed, open[:2])
-		open = open[2:]
-	}
-	l.wait(100 * time.Millisecond)
-	if l.limiter.limit != 0 {
-		t.Errorf("the limit is %d", l.limiter.limit)
-	}
-}
-
-// An overloaded API may answer beacons at once, whatever its other calls wait for.
-func TestWorkBesideBeaconsIsNoChat(t *testing.T) {
-	for interval := 1; interval < 20; interval++ { // in tenths of a second
-		l, open := newTrialLab()
-		l.start(labCall, 100)
-		for step := 1; l.chat.isRunning() && len(open) > 0; step++ {
-			l.wait(100 * time.Millisecond)
-			l.sendWrite()
-			if step%interval == 0 {
-				l.endAfter(0, node.Completed, open[:1])
-				open = open[1:]
-			}
-			if l.limiter.limit == 0 {
-				t.Fatalf("responses every %d00 ms ended the limit", interval)
-			}
-		}
+// Slow calls that do take workers must not pass for harmless, however slowly they grow.
+//
+//ci:slow
+func TestFloodOfSlowCallsGetsFewPlaces(t *testing.T) {
+	for _, onset := range []float64{0.3, 20, 300, 1500} {
+		t.Run(fmt.Sprint("within ", onset), func(t *testing.T) {
+			forSites(t, func(t *testing.T, s *modelSite) {
+				s.pageTime /= 10
+				visitors := s.arrive(modelClients{load: 0.05, isPage: true})
+				s.runFor(60)
+				s.loop(25*s.cores, onset, modelClients{path: otherPath, patience: 600, serve: func(done func()) {
+					s.compute(200*s.drawTime(), done)
+				}})
+				s.runFor(onset + 600)
+				s.measure(120, visitors)
+				s.wantAtMost(t, "visitors' mean time", visitors.mean(), 1)
+			})
+		})
 	}
 }
