@@ -230,7 +230,7 @@ func TestShortCallFromTheQueueShowsWork(t *testing.T) {
 			l.startHolds(&wg, 1, "/api", 30*time.Second)
 			wg.Wait()
 			time.Sleep(time.Millisecond)       // the client has its response before the meter records it
-			l.startHolds(&wg, 5, "/api", took) // the last one waits for a place
+			l.startHolds(&wg, 6, "/api", took) // the last one waits for a place
 			wg.Wait()
 			time.Sleep(time.Millisecond)
 			l.startHolds(&wg, 10, "/api", 5*time.Second)
