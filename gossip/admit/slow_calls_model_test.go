@@ -100,7 +100,7 @@ func TestSlowChatWaitsBriefly(t *testing.T) {
 }
 
 // Two users talk, with lulls, while others only listen. The polls of a lull look like late pages,
-// and must not close the gate of their own path.
+// and must not cost their own path its places.
 func TestLullsDoNotStopAChat(t *testing.T) {
 	for name, c := range map[string]struct {
 		listeners int
