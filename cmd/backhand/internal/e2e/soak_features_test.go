@@ -79,6 +79,7 @@ to = "http://h2c/"
 chain = ["bySession", "byAge 6b", "byRandom", "addSession after=session"]
 buffer = true
 sticky = true
+long_poll = false
 hold = "2s"
 retry_404 = true
 rewrite_location = "always"
