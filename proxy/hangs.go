@@ -118,7 +118,7 @@ func (x *exchange) judgeWait(since time.Time) bool {
 	e := x.endpoint()
 	d := hang.Departure{
 		Farm: x.outcome.Farm, Directory: x.directoryKey(), Wait: x.now.Sub(since), IsPage: x.isPageLoad(),
-		Client:     x.hangClient(),
+		Client: x.hangClient(), ChecksFail: x.at.isLastResort,
 		ClassUsual: cmp.Or(time.Duration(e.meanDuration.Load())*meanUnit, e.worstWait()),
 	}
 	if x.route != nil {

@@ -105,6 +105,8 @@ type Departure struct {
 	FarmStalled bool
 	// MemberHangs means that such requests hang at this member, while others serve them.
 	MemberHangs bool
+	// ChecksFail means that no member passed its health check.
+	ChecksFail bool
 }
 
 // Client tells clients apart, to some degree also behind one proxy.
@@ -212,8 +214,8 @@ func (h *Detector) confirm(now int32, d Departure) bool {
 	if d.IsPage && d.FarmStalled && d.Wait >= PagePatience { // on a quiet site, no other visitor may come
 		return true
 	}
-	// A service may have only one caller.
-	return len(clients) >= minClients || (len(f.departures) == maxDepartures && d.FarmStalled)
+	// A service may have only one caller, and its web server may still send files.
+	return len(clients) >= minClients || (len(f.departures) == maxDepartures && (d.FarmStalled || d.ChecksFail))
 }
 
 func (h *Detector) farmNamed(name string) *farm {
