@@ -19,6 +19,7 @@ type backlogEvidence struct {
 	work                           float64 // sum of the arrivals' typical times
 	hasSurged                      bool    // hasFarMoreArrivals was true
 	slowdowns                      moments // lower bounds, as logarithms, of times relative to the typical ones
+	waits                          waitTrend
 
 	respondedAt  time.Duration
 	firstSilence time.Duration // without a response, when the backlog began
@@ -101,7 +102,7 @@ func (e *backlogEvidence) advanceCalm(now, age time.Duration, dt, slots float64)
 	}
 	e.throughput += (e.completions - e.throughput*(e.elapsed+dt)) / (min(age.Seconds(), throughputMemory) + e.elapsed + dt)
 	e.decay(0)
-	e.slowdowns = moments{}
+	e.slowdowns, e.waits = moments{}, waitTrend{}
 }
 
 // decay multiplies the weight of the events in the backlog by keep.
@@ -191,6 +192,30 @@ const minAbandoned, manyAbandoned = 0.05, 0.2
 
 // copes reports whether a slow origin serves its usual demand. A limit could then only do harm.
 func (e *backlogEvidence) copes() bool { return e.abandoned < minAbandoned && !e.hasSurged }
+
+// waitTrend relates the recent response times to the concurrency at which their requests began. Both
+// are logarithms. At an origin that is only slow, they are independent.
+type waitTrend struct {
+	levels, times, products moments
+	latest                  float64 // the mean of the last few times
+}
+
+func (w *waitTrend) add(level, seconds float64) {
+	const memory, latestMemory = 64, 4 // responses
+	x, y := math.Log(level), math.Log(seconds)
+	w.levels.addRecent(x, 1, memory)
+	w.times.addRecent(y, 1, memory)
+	w.products.addRecent(x*y, 1, memory)
+	w.latest += (y - w.latest) / min(w.times.count, latestMemory)
+}
+
+// fallsBehind reports whether requests wait for each other, and so long that clients will soon leave.
+func (w *waitTrend) fallsBehind() bool {
+	const minErrors = 3.5
+	covariance := w.products.mean() - w.levels.mean()*w.times.mean()
+	correlation := covariance / math.Sqrt(w.levels.variance()*w.times.variance())
+	return w.latest > math.Log(maxSilence.Seconds()) && math.Atanh(correlation)*math.Sqrt(w.times.count-3) > minErrors
+}
 
 // clearSlowdown is beyond any error in the typical times.
 const clearSlowdown = 2.5

@@ -7,7 +7,7 @@
 //
 //   - Overload limit (overload.go, backlog_evidence.go, limiter.go, admission.go): doubles while
 //     that raises the throughput, and spares a slow origin that copes. TestLimitHoldsForHours,
-//     TestSlowDatabaseWithEnoughConnectionsLosesNoPage.
+//     TestSlowDatabaseThatFillsThePool, TestSlowDatabaseWithEnoughConnectionsLosesNoPage.
 //   - Limit in silence (overload.go): ends with the first response, unless clients have left.
 //     TestStoppedApplicationSoonCatchesUp.
 //   - Waiting for orphans (orphans.go): ends with a response, or after two minutes.

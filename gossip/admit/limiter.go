@@ -203,8 +203,7 @@ func (l *limiter) recordEnd(now time.Duration, start requestStart, result node.R
 	}
 	gap := (now - l.respondedAt).Seconds()
 	if gap > 0 {
-		l.gaps.decay(1 - 1.0/(roundMemory*maxExperiment))
-		l.gaps.add(gap, 1)
+		l.gaps.addRecent(gap, 1, roundMemory*maxExperiment)
 	}
 	if l.state != limitHolding {
 		// Each step of an experiment resets respondedAt, which hides the long gaps of pages that

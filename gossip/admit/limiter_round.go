@@ -22,6 +22,12 @@ func (m *moments) decay(keep float64) {
 	*m = moments{keep * m.count, keep * m.weight, keep * m.sum, keep * m.squares}
 }
 
+// addRecent adds a value to moments that cover about the last n.
+func (m *moments) addRecent(v, weight, n float64) {
+	m.decay(1 - 1/n)
+	m.add(v, weight)
+}
+
 func (m *moments) mean() float64 { return m.sum / m.weight }
 
 // variance includes one assumed value, since a few may agree by chance.

@@ -35,6 +35,9 @@ func (m *Meter) recordWork(r *Metered, result node.Result) {
 		if responded {
 			e.addCompletion(m.updatedAt)
 		}
+		if responded && e.elapsed > 0 && r.typical.isLate(took) {
+			e.waits.add(float64(r.concurrency), took)
+		}
 		abandoned := result == node.GaveUp && typical > 0 && took > max(minAbandonedTimes*typical, minClientTimeout.Seconds())
 		e.addEnd(m.updatedAt, abandoned, took)
 		if l.limit > 0 || e.elapsed > 0 {

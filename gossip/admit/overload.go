@@ -10,16 +10,17 @@ import (
 type limitReason string
 
 const (
-	reasonCollapsed  limitReason = "its web server was mostly working for clients that had left"
-	reasonSaturated  limitReason = "more requests than usual had slowed its web server"
-	reasonHuge       limitReason = "many open requests had slowed its web server"
-	reasonRecurring  limitReason = "requests surged, and a limit had held within the last hour"
-	reasonStaysSlow  limitReason = "its web server had stayed slow with a long backlog"
-	reasonOutgrown   limitReason = "the backlog of its slow web server had tripled"
-	reasonEarlySlow  limitReason = "a backlog slowed its web server before its normal load was known"
-	reasonFarmQueues limitReason = "its web server had a backlog while other members were overloaded"
-	reasonSilent     limitReason = "its web server had stopped responding"
-	reasonInherited  limitReason = "the agent had a limit before its upgrade"
+	reasonCollapsed   limitReason = "its web server was mostly working for clients that had left"
+	reasonSaturated   limitReason = "more requests than usual had slowed its web server"
+	reasonHuge        limitReason = "many open requests had slowed its web server"
+	reasonRecurring   limitReason = "requests surged, and a limit had held within the last hour"
+	reasonStaysSlow   limitReason = "its web server had stayed slow with a long backlog"
+	reasonFallsBehind limitReason = "each further request made its slow web server slower"
+	reasonOutgrown    limitReason = "the backlog of its slow web server had tripled"
+	reasonEarlySlow   limitReason = "a backlog slowed its web server before its normal load was known"
+	reasonFarmQueues  limitReason = "its web server had a backlog while other members were overloaded"
+	reasonSilent      limitReason = "its web server had stopped responding"
+	reasonInherited   limitReason = "the agent had a limit before its upgrade"
 )
 
 const (
@@ -119,10 +120,24 @@ func (b backlog) isSilent() bool {
 	return b.isLarge() && e.cacheHits < maxCacheHits && b.meter.updatedAt-max(e.respondedAt, e.calmAt) > maxSilence+e.longestGap
 }
 
-// isSaturating reports whether a rise in demand has caused a long backlog and slow responses.
+// isSlowByItself reports whether the responses are slower than a wait for a worker would explain.
+func (b backlog) isSlowByItself() bool {
+	e := &b.meter.evidence
+	return e.slowdowns.clearlyExceeds(float64(b.working) / e.slots)
+}
+
+// isStalled reports whether the origin has slowed down without more demand.
+func (b backlog) isStalled() bool {
+	e := &b.meter.evidence
+	return b.isLarge() && (e.isStalled() || (b.isSlowByItself() && !e.hasMoreArrivals()))
+}
+
+// isSaturating reports whether a rise in demand has caused a long backlog and slow responses. A small
+// rise may be chance, so the origin must then keep its throughput and its speed.
 func (b backlog) isSaturating() bool {
 	e := &b.meter.evidence
-	return b.isLong() && e.isSaturated() && e.hasMoreArrivals() && (e.completions >= e.usualCount() || e.hasFarMoreArrivals())
+	keepsUp := e.completions >= e.usualCount() && !b.isSlowByItself()
+	return b.isLong() && e.isSaturated() && e.hasMoreArrivals() && (keepsUp || e.hasFarMoreArrivals())
 }
 
 // staysSlow reports whether the backlog has been a flood on average, with slow responses.
@@ -143,11 +158,13 @@ func (m *Meter) judgeBacklog(b backlog) {
 	case l.state == limitSuspended && l.tolerated == 0 && b.isSilent():
 		m.startLimit(l.base, reasonSilent)
 		l.silentAt = now
+	case (l.state == limitOpen || l.tolerated == 0) && e.waits.fallsBehind() && b.isLong():
+		m.startLimit(b.experimentLimit(), reasonFallsBehind)
 	case l.state == limitSuspended:
 		m.judgeSuspendedBacklog(b)
 	case e.baselineSamples < minBaselineSamples || now-m.firstRequestAt < calmPeriod:
 		m.judgeBacklogWithoutBaseline(b)
-	case e.isStalled() && b.isLarge(), e.beganInSilence(m.meanCost) && !e.hasSurged:
+	case b.isStalled(), e.beganInSilence(m.meanCost) && !e.hasSurged:
 		l.suspendForStall(now)
 	case now < l.provenUntil && b.takesLong() && b.isFlood() && e.hasMoreArrivals():
 		m.startLimit(l.base, reasonRecurring) // before the whole flood is at the origin
@@ -209,5 +226,5 @@ func (m *Meter) startLimit(limit int, reason limitReason) {
 	l.previousLimit, l.unsettled = m.working(), m.working()
 	l.isSilent = false
 	l.lostRate = 0
-	m.evidence.slowdowns = moments{}
+	m.evidence.slowdowns, m.evidence.waits = moments{}, waitTrend{}
 }

@@ -47,12 +47,6 @@ func (w *ownWorkers) add(slowdown, ifShared, variance float64) {
 // weighted by its typical time.
 type congestion struct{ moments }
 
-func (c *congestion) add(slowdown, typicalSeconds float64) {
-	const memory = 32 // responses
-	c.decay(1 - 1.0/memory)
-	c.moments.add(slowdown, typicalSeconds)
-}
-
 // slowdownOf returns the least slowdown of a request that shares the workers of those responses.
 // A wait for a worker is the same for all, so it matters less to a costly request.
 func (c *congestion) slowdownOf(typicalSeconds float64) float64 {
@@ -65,13 +59,14 @@ func (c *congestion) slowdownOf(typicalSeconds float64) float64 {
 
 // compareWithOtherPaths learns from a response during a backlog or a limit.
 func (m *Meter) compareWithOtherPaths(r *Metered, slowdown float64) {
+	const memory = 32 // responses
 	p := r.typical
 	ifShared := m.congestion.slowdownOf(p.seconds)
 	if limit := m.limiter.limit; limit > 0 { // the limit alone keeps the workers busy
 		ifShared = max(ifShared, math.Log1p(float64(p.ownWorkers.busy)/float64(limit)))
 	}
-	p.ownWorkers.add(slowdown+p.uncertainty()/2, ifShared, p.variance)
+	p.ownWorkers.add(slowdown, ifShared, p.variance)
 	if !r.light {
-		m.congestion.add(slowdown, r.typical.seconds)
+		m.congestion.addRecent(slowdown, p.seconds, memory)
 	}
 }

@@ -62,6 +62,19 @@ func TestPagesPassCostlyCalls(t *testing.T) {
 	}
 }
 
+// Such pages take longer than a step, so the calls could pass several before the first result.
+func TestSlowPagesPassCostlyCalls(t *testing.T) {
+	for _, seconds := range []float64{0.3, 0.6} {
+		wantMeanAtMost(t, fmt.Sprintf("failed share of pages of %v s", seconds), 0.05, func(s *modelSite) float64 {
+			s.usePool(6)
+			pages := s.loadPages(4, always(seconds))
+			s.runFor(calmSeconds)
+			s.startSixtyCalls()
+			return s.failedInTrouble(pages)
+		})
+	}
+}
+
 func (s *modelSite) slowFor40Seconds(seconds float64) func() float64 {
 	return func() float64 {
 		if s.now >= calmSeconds && s.now < calmSeconds+40 {
@@ -72,17 +85,24 @@ func (s *modelSite) slowFor40Seconds(seconds float64) func() float64 {
 }
 
 func TestSlowDatabaseWithEnoughConnectionsLosesNoPage(t *testing.T) {
-	forSites(t, func(t *testing.T, s *modelSite) {
-		s.usePool(40)
-		pages := s.loadPages(5, s.slowFor40Seconds(4))
-		s.runFor(calmSeconds)
-		wantAtMost(t, "failed share of the pages", s.failedInTrouble(pages), 0)
-	})
+	for name, c := range map[string]struct{ seconds, onset float64 }{
+		"at once": {4, 0.01}, "gradually": {4, 10}, "very slow": {6, 0.01},
+	} {
+		t.Run(name, func(t *testing.T) {
+			forSites(t, func(t *testing.T, s *modelSite) {
+				s.usePool(60)
+				slow := s.slowFor40Seconds(c.seconds)
+				pages := s.loadPages(5, func() float64 { return max(slow()*min((s.now-calmSeconds)/c.onset, 1), s.pageTime) })
+				s.runFor(calmSeconds)
+				wantAtMost(t, "failed share of the pages", s.failedInTrouble(pages), 0)
+			})
+		})
+	}
 }
 
 // The workers serve three pages a second, and five arrive.
 func TestSlowDatabaseThatFillsThePool(t *testing.T) {
-	wantMeanAtMost(t, "failed share of the pages", 0.35, func(s *modelSite) float64 {
+	wantMeanAtMost(t, "failed share of the pages", 0.3, func(s *modelSite) float64 {
 		s.usePool(6)
 		pages := s.loadPages(5, s.slowFor40Seconds(2))
 		s.runFor(calmSeconds)
@@ -122,6 +142,20 @@ func TestHarmlessCallsAreServed(t *testing.T) {
 				s.measure(troubleSeconds, calls)
 				s.wantAtMost(t, "share of their time in the queue", calls.queued/60/troubleSeconds, 0.04)
 			})
+		})
+	}
+}
+
+// Slow pages give their results late, and the slowest are not awaited.
+func TestHarmlessCallsPassSlowPages(t *testing.T) {
+	for _, seconds := range []float64{0.5, 3} {
+		wantMeanAtMost(t, fmt.Sprintf("longest wait beside pages of %v s", seconds), maxChatDelay, func(s *modelSite) float64 {
+			s.usePool(500)
+			s.loadPages(4, always(seconds))
+			s.runFor(4 * calmSeconds)
+			calls := s.startPolls(60, 3600)
+			s.runFor(calmSeconds)
+			return calls.maxQueued
 		})
 	}
 }
@@ -209,16 +243,21 @@ func TestPagesReturnBesideATenant(t *testing.T) {
 	})
 }
 
-// The pages of a busy site often wait for each other.
+// The pages of a busy site often wait for each other. If by chance they take several times as long for
+// half a minute, that is an overload, in which undeclared polls may wait.
 func TestPollsBeginOnABusySite(t *testing.T) {
 	forSites(t, func(t *testing.T, s *modelSite) {
 		s.options.Slots = s.cores
 		s.startAgent()
-		s.arrive(modelClients{load: 0.8, isPage: true})
+		pages := s.arrive(modelClients{load: 0.8, isPage: true})
 		s.runFor(120)
 		polls := s.startPolls(100, 3600)
-		s.runFor(troubleSeconds)
-		s.wantAtMost(t, "mean wait of a poll", polls.queued/100, maxChatDelay)
+		s.measure(troubleSeconds/2, pages)
+		isHealthy := pages.mean() < 4*s.pageTime
+		s.runFor(troubleSeconds / 2)
+		if isHealthy {
+			s.wantAtMost(t, "mean wait of a poll", polls.queued/100, maxChatDelay)
+		}
 	})
 }
 

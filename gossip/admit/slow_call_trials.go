@@ -10,7 +10,7 @@ import (
 // The evidence that slow calls are harmless is that pages stay on time beside them. Time is divided
 // into trials, each of which lasts until the pages that began in it give a clear result. If they are
 // on time, each path keeps the calls that it had open, and may add a step, which doubles each time.
-// If they are late, a path that has grown falls back, and its steps begin again at one. While no
+// If they are late, a path that has grown falls back, and its steps begin small again. While no
 // page is open, none can be harmed, and places grow with time.
 
 const (
@@ -20,6 +20,8 @@ const (
 	timelyEvidence, lateEvidence = -1.5, 3
 	// stepPeriod is the time between two steps without a page. It doubles with each failed trial.
 	stepPeriod, maxFailures = 500 * time.Millisecond, 7
+	// maxAwaitedSeconds is the typical time of the slowest page for which a step waits.
+	maxAwaitedSeconds = 1
 	// growthPeriod is how long after its growth a path is suspected if pages are late.
 	growthPeriod = 10 * time.Second
 	// reviewPeriod is the time between two looks at the watched paths.
@@ -73,9 +75,11 @@ func (r *Metered) judgesCalls() bool {
 
 // yieldsToLoads reports whether r is a call on a site where browsers load pages. Those then decide,
 // because a call may have workers of its own, as a chat's messages do.
-func (m *Meter) yieldsToLoads(r *Metered) bool {
+func (m *Meter) yieldsToLoads(r *Metered) bool { return !r.isPage && m.hasPageLoads() }
+
+func (m *Meter) hasPageLoads() bool {
 	const loadPeriod = 3 * time.Second
-	return !r.isPage && m.trials.loadAt > 0 && m.updatedAt-m.trials.loadAt < loadPeriod
+	return m.trials.loadAt > 0 && m.updatedAt-m.trials.loadAt < loadPeriod
 }
 
 // timelySeconds returns the time up to which a page that has just begun is on time.
@@ -109,8 +113,8 @@ func (m *Meter) awaitPage(r *Metered) {
 		return
 	}
 	t.dueAt, t.lateAt, t.blindUntil = now+due, now+max(lateFactor*due, maxQuickSeconds*time.Second), 0
-	if lateFactor*r.typical.seconds+lateSeconds > stepPeriod.Seconds() {
-		t.blindUntil = now + timely
+	if r.typical.seconds > maxAwaitedSeconds {
+		t.blindUntil = now + time.Duration(r.typical.seconds*float64(time.Second))
 	}
 }
 
@@ -232,6 +236,9 @@ func (m *Meter) passTrial(p *pathTime) {
 	}
 	c.harmless, c.abandoned = max(c.harmless, open), 0
 	c.grow(open, now)
+	if c.failures == 0 && c.steppedAt == now && c.queue.Len() > 0 && m.meanCost > stepPeriod.Seconds()/2 {
+		c.places += open // slow pages allow few trials in the time that a crowd may wait
+	}
 }
 
 // failTrial follows late pages. Quick calls that are not harmless are ordinary work.
@@ -259,6 +266,9 @@ func (c *pathCalls) fallBack(now time.Duration) {
 	}
 	c.harmless = min(c.harmless, math.Floor(open/2))
 	c.places, c.step, c.steppedAt = max(c.harmless, 1), 1, now
+	if c.failures <= 1 { // a page may have been late by chance
+		c.step = firstPlaces
+	}
 }
 
 // grow adds a step to the calls that have passed a trial. Near a number that has failed repeatedly,

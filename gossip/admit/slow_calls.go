@@ -88,7 +88,9 @@ func (m *Meter) setSlow(p *pathTime, isSlow bool) {
 	from, to, heavy := c.queue, &m.queue, -c.heavy
 	if isSlow {
 		from, to, heavy = m.queue, &c.queue, c.heavy
+		c.usualRate = m.evidence.throughput
 	}
+	m.evidence.throughput = max(m.evidence.throughput, c.usualRate)
 	m.slowCalls += heavy
 	if from.Len() > 0 {
 		for _, e := range slices.Clone(from.entries) {

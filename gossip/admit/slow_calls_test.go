@@ -175,6 +175,12 @@ func TestHungPathCollectsFewCalls(t *testing.T) {
 	wantAtMost(t, "share that reaches the origin", float64(sent)/960, 0.4)
 }
 
+func TestWaitingCallsAreNotReleasedAtOnce(t *testing.T) {
+	l := newMeterLab()
+	l.limitPath(l.start(labCall, 60)[0].callPath, false)
+	l.wantQueued(t, "once their path is left to the limit", 60-firstPlaces)
+}
+
 func TestCallsPassWithoutProtection(t *testing.T) {
 	l := newMeterLab()
 	calls := l.start(labCall, 60)

@@ -19,6 +19,8 @@ const (
 	stillPeriod = 1500 * time.Millisecond
 	// maxStillPlaces bounds the places that it then gains without evidence, because it may hang.
 	maxStillPlaces = 64
+	// knownSamples is the number of samples from which a path's typical time can show a slowdown.
+	knownSamples = 16
 	// trustPeriod is how long a path that the limit has wrongly stopped is not judged by its times.
 	trustPeriod = 5 * time.Minute
 	// watchPeriod is how long an idle path keeps its state, and a late one stays within the limit.
@@ -29,6 +31,7 @@ const (
 type pathState struct {
 	recent       float64 // the calls that have begun too lately to be late
 	lateCalls    float64 // see weighOwnCall
+	usualRate    float64 // the origin's throughput when it turned slow, which then leaves out its calls
 	wasQuick     bool    // it has turned slow because its calls stayed open
 	released     int     // its calls at releasedAt; far more are a new flood
 	limitedCalls int     // were open at limitPath
@@ -67,7 +70,12 @@ func (m *Meter) startsInOverload() bool {
 // turnsSlow reports whether the times of its calls make the path slow.
 func (m *Meter) turnsSlow(p *pathTime) bool {
 	c := &p.calls
-	if c.isSlow || p.hasQuickCalls() || m.updatedAt < c.limitedUntil || m.startsInOverload() {
+	switch {
+	case c.isSlow || m.updatedAt < c.limitedUntil || m.startsInOverload():
+		return false
+	case p.samples < knownSamples && c.responses > 2*knownSamples && c.seconds > maxQuickSeconds && m.hasPageLoads():
+		return true // a backlog began before its time was known, and pages can judge it
+	case p.hasQuickCalls():
 		return false
 	}
 	// A limit distorts the times, and a crawl of many new paths would get places for each.
@@ -107,11 +115,12 @@ func (s *pathState) recordResponse(now time.Duration) {
 // its responses were late before, the silence must be more than chance, and come before the limit
 // has let the origin work off its calls.
 func (m *Meter) standsStill(c *pathCalls) bool {
-	const minTurnover, minGaps, minLeft = 4, 10, 0.75
+	const minTurnover, minGaps, minLeft, youngLimit = 4, 10, 0.75, 5 * time.Second
 	now := m.updatedAt
 	silence := now - c.respondedAt
 	hasStopped := silence > max(minGaps*c.meanGap, 2*c.longestGap) && float64(c.open) >= minLeft*float64(c.limitedCalls)
-	isSilent := silence > stillPeriod && (now >= c.limitedUntil || hasStopped)
+	wasLate := now < c.limitedUntil || (m.limiter.limit > 0 && now-m.evidence.calmAt >= youngLimit)
+	isSilent := silence > stillPeriod && (hasStopped || !wasLate)
 	isAlone := c.open > 0 && m.working() == c.heavy && now-m.trials.suspectedAt > stillPeriod
 	isCrowd := float64(c.open+m.queue.Len()) > max(firstPlaces, minTurnover*c.recent)
 	return isSilent && isAlone && isCrowd && !m.isOverloaded() && !m.startsInOverload()
@@ -125,13 +134,13 @@ func (p *pathTime) isLate(seconds float64) bool {
 // weighOwnCall counts the time of a slow call, if no pages come. Responses that come together count
 // as one, so that a message to a whole room is no flow of late ones.
 func (m *Meter) weighOwnCall(r *Metered, seconds float64) {
-	const minSamples, maxLateCalls = 16, 8
+	const maxLateCalls = 8
 	p, now := r.callPath, m.updatedAt
 	c := &p.calls
 	if c.wasQuick && c.isFull() && c.places >= maxStillPlaces { // it does not hang
 		c.places++
 	}
-	isKnown, isLate := p.samples >= minSamples || c.wasQuick, p.isLate(seconds)
+	isKnown, isLate := p.samples >= knownSamples || c.wasQuick, p.isLate(seconds)
 	if !isKnown {
 		_, isLate = p.crowdSlowdown(seconds, float64(r.calls), float64(c.responses-r.endedCalls), m.slots)
 	}
@@ -156,11 +165,11 @@ func (m *Meter) weighOwnCall(r *Metered, seconds float64) {
 
 // limitPath leaves the path's calls to the overload limit for a while, and may start that.
 func (m *Meter) limitPath(p *pathTime, startsLimit bool) {
-	if startsLimit && m.limiter.limit == 0 {
+	c := &p.calls
+	if (startsLimit || c.queue.Len() > c.open) && m.limiter.limit == 0 {
 		m.limiter.base = limitForCapacity(m.slots)
 		m.startLimit(m.limiter.base, reasonSaturated)
 	}
-	c := &p.calls
 	c.harmless, c.lateCalls, c.limitedCalls, c.limitedUntil = 0, 0, c.open, m.updatedAt+watchPeriod
 	m.setSlow(p, false)
 }
