@@ -58,7 +58,8 @@ func (a *Agent) recordDrainPoll(s *control.NodeStatus, now time.Time) {
 	if now.Sub(w.since) > deploy.TurnStallTime {
 		a.problems.ReportUntil(now.Add(drainPollTTL), finding.Deployment,
 			fmt.Sprintf("backhand drain is waiting, because %s still has requests", s.Name),
-			"end the requests that 'backhand top --now' lists, and move clients that connect directly",
+			"give sticky sessions five minutes, end the requests that 'backhand top --now' lists, and move "+
+				"clients that connect directly",
 			w.since)
 	}
 }

@@ -7,13 +7,17 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"net/http/cookiejar"
+	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"backhand/agent/control"
+	"backhand/gossip/finding"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/node"
+	"backhand/status"
 )
 
 // sessionUser is a visitor with a sticky session.
@@ -156,6 +160,36 @@ func TestDeploymentServesSessionsBesideLongRequests(t *testing.T) {
 				d := s.deploy(h, goodRelease, control.Deployment{VerdictTimeout: 5 * time.Second})
 				s.waitFor(tc.maxTime, "the command", d.ran.Load)
 				s.must(s.wait(d))
+			})
+		})
+	}
+}
+
+// A deployment is no fault, but the site is not healthy while its visitors wait for it.
+func TestStatusShowsWaitingSessions(t *testing.T) {
+	for _, patience := range []time.Duration{10 * time.Minute, 4 * time.Second} {
+		t.Run(patience.String(), func(t *testing.T) {
+			simulateSite(t, siteLayout{fronts: 1, members: 2, check: true, chain: stickyChain}, func(s *simSite) {
+				h, front := s.members[0], s.fronts[0]
+				v := s.pinTo(h)
+				v.Timeout = patience
+				s.beforeInstall = func(*simHost, release) { time.Sleep(2 * time.Minute) }
+				s.repeat(time.Second, func() { v.get(front, "/") })
+				d := s.deploy(h, goodRelease, control.Deployment{VerdictTimeout: 5 * time.Second})
+				s.waitFor(time.Minute, "the command", d.ran.Load)
+				time.Sleep(12 * time.Second)
+				for range 70 {
+					verdict := front.agent.View().Verdict
+					i := slices.IndexFunc(verdict.Causes, func(c status.Cause) bool { return c.Finding == finding.SessionWait.Name })
+					if i < 0 || verdict.Causes[i].Alert != "" || strings.Contains(verdict.Text, "are served") {
+						t.Fatalf("the verdict is %+v", verdict)
+					}
+					time.Sleep(time.Second)
+				}
+				front.wantFinding(finding.SessionMoved.Name, "sticky = false")
+				s.must(s.wait(d))
+				time.Sleep(2 * time.Minute)
+				front.wantVerdict(finding.LevelWell, "Healthy")
 			})
 		})
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"backhand/gossip/finding"
+	"backhand/proxy/internal/detect/hang"
 	"backhand/proxy/internal/routing/filter"
 	"backhand/proxy/internal/routing/filter/hold"
 	"backhand/proxy/internal/routing/filter/retry404"
@@ -44,6 +45,8 @@ type dispatchProblem struct {
 	text, remedy string
 }
 
+const sessionRemedy = "bring that member back, or set sticky = false in [[farm]] if all hosts share their sessions"
+
 var (
 	holdExpired = dispatchProblem{
 		finding.Hold, "held requests expired before a member was usable",
@@ -52,6 +55,15 @@ var (
 	holdFull = dispatchProblem{
 		finding.Hold, "requests were not held, because too many were waiting",
 		"start or undrain a member, or raise the memory and file limits",
+	}
+	sessionGaveUp = dispatchProblem{
+		finding.SessionWait, "requests failed while they waited for the member with their session", sessionRemedy,
+	}
+	sessionMoved = dispatchProblem{
+		finding.SessionMoved, "sessions moved to another member, because theirs stayed away", sessionRemedy,
+	}
+	sessionEnded = dispatchProblem{
+		finding.SessionMoved, "sessions ended, because they had to return to a member that they had left", sessionRemedy,
 	}
 	repeatsLimited = dispatchProblem{
 		finding.Retry404, "requests that got 404 were not repeated, because of the rate limit",
@@ -78,24 +90,24 @@ func (h *Proxy) recordDispatch(d *filter.Dispatch) {
 	case hold.Released:
 		h.logLimited(slog.LevelInfo, "released a held request", "farm", d.Farm, "route", d.Route, "held", d.Held)
 	case hold.Expired:
-		h.recordDispatchProblem(&holdExpired, d)
+		h.recordDispatchProblem(&holdExpired, d.Farm, d.Route)
 	case hold.Full:
-		h.recordDispatchProblem(&holdFull, d)
+		h.recordDispatchProblem(&holdFull, d.Farm, d.Route)
 	}
 	if d.Retry404 == retry404.Limited {
-		h.recordDispatchProblem(&repeatsLimited, d)
+		h.recordDispatchProblem(&repeatsLimited, d.Farm, d.Route)
 	}
 }
 
-func (h *Proxy) recordDispatchProblem(p *dispatchProblem, d *filter.Dispatch) {
-	h.logLimited(slog.LevelWarn, p.text, "farm", d.Farm, "route", d.Route)
+func (h *Proxy) recordDispatchProblem(p *dispatchProblem, farm, route string) {
+	h.logLimited(slog.LevelWarn, p.text, "farm", farm, "route", route)
 	s, now := &h.dispatchProblems, h.cfg.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.dropOld(now)
-	i := slices.IndexFunc(s.recent, func(f farmProblem) bool { return f.dispatchProblem == p && f.farm == d.Farm })
+	i := slices.IndexFunc(s.recent, func(f farmProblem) bool { return f.dispatchProblem == p && f.farm == farm })
 	if i < 0 {
-		i, s.recent = len(s.recent), append(s.recent, farmProblem{dispatchProblem: p, farm: d.Farm, since: now})
+		i, s.recent = len(s.recent), append(s.recent, farmProblem{dispatchProblem: p, farm: farm, since: now})
 	}
 	s.recent[i].requests++
 	s.recent[i].last = now
@@ -107,10 +119,17 @@ func (s *dispatchProblems) dropOld(now time.Time) {
 
 // dispatchFindings reports the waiting requests and the recent problems.
 func (h *Proxy) dispatchFindings(now time.Time) (out []finding.Finding) {
-	backlogs := h.dispatchers.Queues.Backlogs()
+	backlogs := h.dispatchers.Queues.Backlogs(false)
 	for _, farm := range slices.Sorted(maps.Keys(backlogs)) {
 		problem := fmt.Sprintf("farm %q: requests are held until a member is usable (%d now)", farm, backlogs[farm].Requests)
 		out = append(out, finding.New(finding.Hold, problem, "start or undrain a member", backlogs[farm].Since))
+	}
+	backlogs = h.dispatchers.Queues.Backlogs(true)
+	for _, farm := range slices.Sorted(maps.Keys(backlogs)) {
+		if b := backlogs[farm]; time.Since(b.Since) >= hang.PagePatience {
+			problem := fmt.Sprintf("farm %q: requests wait for the member with their session (%d now)", farm, b.Requests)
+			out = append(out, finding.New(finding.SessionWait, problem, sessionRemedy, b.Since).About(farm))
+		}
 	}
 	s := &h.dispatchProblems
 	s.mu.Lock()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/proxy/internal/detect/hang"
 	"backhand/proxy/internal/message/failure"
 	"backhand/proxy/internal/routing/waitqueue"
 )
@@ -54,6 +55,11 @@ func (x *exchange) checkStandIn(d *decision, last error) error {
 	case d.farm.HasNoStandIn: // d is a last resort, which may be the first to return
 		return cmp.Or[error](unavailableOr(x, last), failure.New(failure.NoMember, errOwnerIsAway))
 	case d.farm.WaitFor(d.owner, x.now) <= 0:
+		if d.cookie.HidesAny() {
+			x.h.recordDispatchProblem(&sessionEnded, d.farm.Name, x.outcome.Route)
+		} else if d.owner != nil {
+			x.h.recordDispatchProblem(&sessionMoved, d.farm.Name, x.outcome.Route)
+		}
 		return nil
 	case isAway:
 		return errOwnerIsAway
@@ -85,10 +91,11 @@ func (x *exchange) awaitOwner() error {
 		err := x.wait(func(ctx context.Context) { isReleased = ticket.Wait(ctx, maxOwnerWait-w.waited, backoff) })
 		w.waited += x.now.Sub(began)
 		x.outcome.Held, x.outcome.Hold = x.outcome.Held+x.now.Sub(began), heldForSession
-		if err != nil {
-			return err
-		} else if !isReleased {
-			return failure.New(failure.NoMember, errOwnerIsAway)
+		if err != nil || !isReleased {
+			if w.waited >= hang.MinWait {
+				x.h.recordDispatchProblem(&sessionGaveUp, x.outcome.Farm, x.outcome.Route)
+			}
+			return cmp.Or[error](err, failure.New(failure.NoMember, errOwnerIsAway))
 		}
 		if err := x.tryEachMember(); err != errOwnerIsAway {
 			return err

@@ -93,6 +93,9 @@ func TestMemberNeverGetsBackASessionThatHasLeftIt(t *testing.T) {
 				if isBack := slices.Contains(visited, standIn); isBack != (move == 3) || hasCookie == isBack {
 					t.Fatalf("after %v, %s gets %q", visited, standIn, b.last.Header.Get("Got-Cookie"))
 				}
+				if found := fmt.Sprint(s.front.dispatchFindings(time.Now().Add(-time.Minute))); strings.Contains(found, "sessions ended") == hasCookie {
+					t.Errorf("after %v, the findings are %s", visited, found)
+				}
 				visited = append(visited, b.visit("/", cookie))
 			}
 			b.wantServers("/", visited[3])

@@ -291,7 +291,9 @@ func (cs *clusterStatus) clusterCauses() (all []trackedCause) {
 		add(key, text, f.ProblemText(), f.Since)
 		c := &all[len(all)-1]
 		c.Finding, c.Level = f.Kind, max(c.Level, f.Level)
-		c.Alert, c.Subject = f.Kind, f.Subject
+		if !finding.ByName(f.Kind).SendsNoMessage {
+			c.Alert, c.Subject = f.Kind, f.Subject
+		}
 		c.Explanation, c.Remedy = f.ProblemText(), f.Remedy
 		if finding.ByName(f.Kind).SparesVisitors && c.Level < finding.LevelErrors {
 			c.kind = causeSparingFinding

@@ -219,7 +219,8 @@ var maxSessionWait = 5 * time.Minute
 
 // withdrawSessions makes a drained node refuse its sticky sessions.
 func withdrawSessions(c *cli.Context, a *control.Client, s control.NodeStatus) error {
-	fmt.Fprintf(c.App.ErrWriter, "waiting: %s has served its sticky sessions for %s, and now refuses them\n",
+	fmt.Fprintf(c.App.ErrWriter, "waiting: %s has served its sticky sessions for %s, and now refuses them; "+
+		"if all hosts share their sessions, set sticky = false in [[farm]]\n",
 		s.Name, human.FormatDuration(maxSessionWait))
 	_, err := a.Command(c.Context, control.Command{
 		Node: s.ID, Do: "drain", Withdraw: true, Force: true, Reason: c.String("reason"), User: currentUserName(),
@@ -293,6 +294,10 @@ func waitUntilIdle(c *cli.Context, a *control.Client, s control.NodeStatus, drai
 				return err
 			}
 		case settled && time.Since(lastReport) > 10*time.Second:
+			if s.Serves && !isWithdrawn && s.Arrivals > 0 {
+				busy += "; it serves its sticky sessions for another " +
+					human.FormatDuration((maxSessionWait - time.Since(drainedAt)).Round(time.Second))
+			}
 			fmt.Fprintln(c.App.ErrWriter, "waiting:", busy)
 			lastReport = time.Now()
 		}

@@ -27,6 +27,8 @@ type Kind struct {
 	SparesVisitors bool
 	// FollowsLostHost marks a usual consequence of a lost host, which needs no second notification.
 	FollowsLostHost bool
+	// SendsNoMessage marks a consequence of what an operator does, or of a fault with its own message.
+	SendsNoMessage bool
 	// IsSymptom hides the finding while its subject, a farm, has a fault that all hosts share.
 	IsSymptom bool
 	// DeniesClients says that an access rule has failed closed.

@@ -325,6 +325,20 @@ var (
 			"were rejected.",
 		Fix: "Start the service, or check its log. See [single sign-on](../access.md#single-sign-on).",
 	})
+	SessionMoved = declare(Kind{
+		Name: "session_moved",
+		Meaning: "In the last minute, sessions went to another member, because theirs was away for too long. " +
+			"Their users may have to log in again.",
+		Fix: "Keep absences short. If all hosts share their sessions, [turn pins off](../load-balancing.md#turning-pins-off-or-choosing-them).",
+	})
+	SessionWait = declare(Kind{
+		Name:     "session_wait",
+		Headline: "keeps visitors waiting for the host with their session",
+		Meaning: "Pages have waited 10 s for the member that has their session, or in the last minute some " +
+			"could not wait any longer. It sends no message.",
+		Fix:            "Bring the member back. See [sticky sessions](../load-balancing.md#while-a-member-is-away).",
+		SendsNoMessage: true,
+	})
 	Shared = declare(Kind{
 		Name:     "shared",
 		Headline: "reports a shared address problem",

@@ -83,19 +83,19 @@ type Backlog struct {
 	Since    time.Time
 }
 
-// Backlogs returns the backlog of each farm that has one. It omits the requests that wait
-// for a particular member.
-func (s *Set) Backlogs() map[string]Backlog {
+// Backlogs returns the backlog of each farm that has one. It counts either the requests that wait
+// for a particular member, or the others.
+func (s *Set) Backlogs(forMember bool) map[string]Backlog {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	byFarm := map[string]Backlog{}
 	for key, q := range s.queues {
 		b := byFarm[key.Farm]
-		if q.waiting.Len() > 0 && key.Member == "" {
+		if n := q.waiting.Len(); n > 0 && (key.Member != "") == forMember {
 			if b.Requests == 0 || q.since.Before(b.Since) {
 				b.Since = q.since
 			}
-			b.Requests += q.waiting.Len()
+			b.Requests += n
 			byFarm[key.Farm] = b
 		}
 	}
