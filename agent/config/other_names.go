@@ -14,6 +14,9 @@ import (
 // upgrade must not close a site.
 func (c *Config) CheckNames() error { return c.Access.undecided.OrNil() }
 
+// namePlaceholder stands in the advice for the names that a host_regex matches.
+const namePlaceholder = "EACH.NAME.IN.USE"
+
 // reportOtherNames reports each route by which unlisted names get around rules, and returns the
 // remaining bypasses. originFarm is the farm of the requests that match no route, or "".
 func (p *parser) reportOtherNames(bypasses []route.Bypass, originFarm string) (rest []route.Bypass) {
@@ -27,7 +30,11 @@ func (p *parser) reportOtherNames(bypasses []route.Bypass, originFarm string) (r
 		if names[b.By] == nil {
 			first = append(first, b)
 		}
-		names[b.By] = append(names[b.By], p.cfg.Route[b.Route].Host...)
+		guarded := p.cfg.Route[b.Route]
+		if len(guarded.Host) == 0 {
+			guarded.Host = []string{namePlaceholder}
+		}
+		names[b.By] = append(names[b.By], guarded.Host...)
 	}
 	for _, b := range first {
 		line := p.routeTables[b.Route].LineOf(b.Settings[0])
@@ -80,6 +87,9 @@ func (p *parser) describeNameChoice(by int, names []string, originFarm string) s
 		open = `add a [[route]] with path = "/" and inherit = false`
 	} else {
 		open = "add inherit = false to that route, which drops all rules that it inherits"
+	}
+	if by >= 0 && slices.Contains(names, namePlaceholder) && !p.cfg.Route[by].TakesAllPaths() { // it would drop that rule too
+		open = "replace host_regex with host, and " + open
 	}
 	return "if visitors use no other name, " + closed + "; if other names are a public site, " + open
 }

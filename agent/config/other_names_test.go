@@ -13,6 +13,8 @@ func TestUnlistedNamesNeedADecision(t *testing.T) {
 		office   = ", allow = ['192.0.2.0/24']"
 		admin    = " | host = 'a.test', path = '/admin'" + office
 		web, app = "path = '/', farm = 'web'", "path = '/', farm = 'app'"
+		hidden   = " | host = 'a.test', path = '/admin', answer = 404"
+		pattern  = " | host_regex = '^a[.]'" + office
 		refusal  = " | path = '/', answer = 404"
 	)
 	for _, tc := range []struct {
@@ -37,8 +39,21 @@ func TestUnlistedNamesNeedADecision(t *testing.T) {
 		},
 		{"host = 'a.test', farm = 'web'" + admin + " | path = '/en', to = 'http://web/'", "", "remove that route;", "", ""},
 		{web + admin, automaticHTTPS + "[proxy]\ntrusted_proxies = '10.1.1.1'", `add host = ["a.test"]`, "", ""},
+		{web + hidden, "", `add host = ["a.test"] to that route;`, web + ", host = ['a.test']" + hidden, web + ", inherit = false" + hidden},
+		{hidden[3:], localOrigin, `add a [[route]] with host = ["a.test"]`, "", ""},
+		{web + pattern, "", `add host = ["EACH.NAME.IN.USE"]`, web + ", host = ['a.test', 'b.test']" + pattern, web + ", inherit = false" + pattern},
+		{web + pattern + ", path_regex = '^/adm'" + admin, automaticHTTPS, `add host = ["EACH.NAME.IN.USE"]`, "", ""},
+		{web + pattern + ", farm = 'web'", "", `add host = ["EACH.NAME.IN.USE"]`, "", ""},
+		{"path = '/api', farm = 'web'" + pattern, "", "replace host_regex with host, and add inherit = false", "", ""},
+		{pattern[3:], localOrigin, `add a [[route]] with host = ["EACH.NAME.IN.USE"]`, "", ""},
 
 		{routes: web + admin, rest: automaticHTTPS},
+		{routes: web + hidden, rest: automaticHTTPS},
+		{routes: "host = ['a.test', 'b.test'], farm = 'web'" + hidden},
+		{routes: web + pattern + ", farm = 'app'"},
+		{routes: web + " | host_regex = '^[0-9.]+$', answer = 403"},
+		{routes: web + " | host_regex = '^a[.]', rate = '1/s'"},
+		{routes: web + " | host_regex = '.', path = '/admin'" + office},
 		{routes: web + " | path = '/admin'" + office},
 		{routes: web + " | host = 'a.test', rate = '1/s'"},
 		{routes: web + " | listen = 8443, path = '/admin'" + office, rest: tlsListener},
@@ -66,7 +81,7 @@ func TestUnlistedNamesNeedADecision(t *testing.T) {
 				t.Errorf("%s: got the warnings %v", routes, c.Access.Warnings)
 			}
 			own, other := explainURL(t, c, "a.test/admin").Status, explainURL(t, c, "other.test/admin").Status
-			if own != 403 || (other != 404) != isOpen || other == 403 {
+			if own/100 != 4 || (other != 404) != isOpen || other == 403 {
 				t.Errorf("%s: /admin gives %d, and %d under another name", routes, own, other)
 			}
 		}

@@ -196,7 +196,7 @@ func (a *accessAudit) checkShadowing(p, o *Route) {
 // checkOtherHostsAndPorts looks for requests that differ from those of p only in host or port and
 // reach the same farm. Routes for entirely different hosts are other sites, and do not count.
 func (a *accessAudit) checkOtherHostsAndPorts(p *Route, kinds []auditKind) {
-	if len(p.Host)+len(p.Listen) == 0 {
+	if len(p.Host)+len(p.Listen) == 0 && p.HostRegex == "" {
 		return
 	}
 	farms, fallback := a.table.Routes.farmsOf(p), a.table.originRoute
@@ -220,6 +220,10 @@ func (a *accessAudit) checkOtherHostsAndPorts(p *Route, kinds []auditKind) {
 	})
 	for _, l := range a.listenersOf() {
 		if l.ToHTTPS && !a.table.mayBeHTTPS(l) {
+			continue
+		}
+		a.checkUnlistedNames(p, l, others, fallback != nil)
+		if len(p.Host)+len(p.Listen) == 0 {
 			continue
 		}
 		outside := pathCondition(p)
@@ -274,20 +278,29 @@ func (a *accessAudit) listenersOf(routes ...*Route) []Listener {
 
 // runQuery records a bypass if it finds a request that satisfies the query.
 func (a *accessAudit) runQuery(pr bypassQuery) {
+	if b, ok := a.findBypass(pr); ok {
+		a.record(b)
+	}
+}
+
+// findBypass returns a bypass that satisfies the query, unless one like it is known.
+func (a *accessAudit) findBypass(pr bypassQuery) (_ route.Bypass, ok bool) {
 	b := route.Bypass{Route: pr.protected.index, By: -1, Elsewhere: pr.otherHostOrPort, Inheritable: pr.kind.inheritable()}
 	if pr.servedBy != nil {
 		b.By = pr.servedBy.index
 	}
 	b.Settings = pr.kind.settingsOf(pr.protected)
 	if a.isKnown(b) {
-		return
+		return b, false
 	}
-	if req, result := a.findRequest(pr); result != when.Impossible {
-		req = a.withoutInventedPath(req, pr.protected, pr.servedBy)
-		b.Example, b.Unproven = describeRequest(req, pr.listener), result == when.Unknown
-		b.OtherName = !b.Unproven && b.Inheritable && a.passesByOtherName(req, pr.listener, pr.protected, pr.kind, "")
-		a.record(b)
+	req, result := a.findRequest(pr)
+	if result == when.Impossible {
+		return b, false
 	}
+	req = a.withoutInventedPath(req, pr.protected, pr.servedBy)
+	b.Example, b.Unproven = describeRequest(req, pr.listener), result == when.Unknown
+	b.OtherName = !b.Unproven && b.Inheritable && a.passesByOtherName(req, pr.listener, pr.protected, pr.kind, "")
+	return b, true
 }
 
 // isKnown reports whether a bypass like b has been found, or enough others have.
@@ -457,7 +470,7 @@ func (a *accessAudit) initialGoals(pr bypassQuery) (goals []*when.Condition, hin
 		}
 	}
 	hints["host"] = []string{strings.Replace(cmp.Or(pr.host, "example.com"), "*", "www", 1), "other.example"}
-	if (pr.otherHostOrPort && pr.host == "" && len(pr.protected.Host) > 0) || pr.servedBy == nil {
+	if (pr.otherHostOrPort && pr.host == "" && isForSomeNames(pr.protected)) || pr.servedBy == nil {
 		hints["host"] = a.otherHosts
 	}
 	hints["path"] = a.examplePaths(pr.protected, by)

@@ -90,16 +90,64 @@ func (a Arrival) appendRulesOfNames(rules []*filter.Rule, farm string) (_ []*fil
 }
 
 // passesByOtherName reports whether a request that gets around a rule of p would be stopped if the
-// routes were known to list every name. A rate limit keeps nobody out. farm is as in
-// isStoppedAtDestination.
+// routes were known to list every name, or has only avoided host_regex. A rate limit keeps nobody
+// out. farm is as in isStoppedAtDestination.
 func (a *accessAudit) passesByOtherName(req *when.Request, l Listener, p *Route, k auditKind, farm string) bool {
 	rule := p.rules[k]
-	if len(p.Host) == 0 || !p.listensOn(l.Port) || rule.Has(filter.CountsRequests) {
+	if !isForSomeNames(p) || !p.listensOn(l.Port) || rule.Has(filter.CountsRequests) {
 		return false
+	}
+	if via, _ := a.route(req, l).Split(); p.HostRegex != "" {
+		return via.Terminal() == nil || !isForSomeNames(via.Terminal())
 	}
 	closed := *a.table
 	closed.ListsAllNames = true
 	return closed.isStoppedAtDestination(req, l, a.route(req, l), rule, farm)
+}
+
+func isForSomeNames(r *Route) bool { return len(r.Host) > 0 || r.HostRegex != "" }
+
+// checkUnlistedNames looks for unlisted names that get around a hidden path or a rule with
+// host_regex. A listed name may: that is no access rule, or the pattern tells the sites apart. others
+// are the routes that lead to p's farms, and mayFallBack says that the local origin serves one too.
+func (a *accessAudit) checkUnlistedNames(p *Route, l Listener, others []*Route, mayFallBack bool) {
+	if !isForSomeNames(p) || (p.HostRegex == "" && !hidesPath(p)) {
+		return
+	}
+	anyHost, names := p.withoutHostRegex(), hostsCondition(p)
+	if anyHost.Answer >= 400 && anyHost.matchesAllPaths() { // it only turns those names away
+		return
+	}
+	if p.HostRegex != "" {
+		names = when.All(names, when.Matches("host", p.HostRegex))
+	}
+	outside := when.All(pathCondition(anyHost), when.Not(names))
+	for _, k := range guardKindsOf(p) {
+		try := func(o *Route, condition *when.Condition) {
+			if b, ok := a.findBypass(bypassQuery{k, p, o, l, "", condition, true}); ok && b.OtherName {
+				a.record(b)
+			}
+		}
+		if mayFallBack {
+			try(nil, outside)
+		}
+		for _, o := range others {
+			if !isForSomeNames(o) && o.listensOn(l.Port) && !k.stillApplies(o, p) {
+				try(o, when.All(outside, a.matchCondition(o)))
+			}
+		}
+	}
+}
+
+// withoutHostRegex returns a copy of r whose condition omits host_regex.
+func (r *Route) withoutHostRegex() *Route {
+	c := *r
+	c.HostRegex, c.When, c.when = "", r.ownCondition, nil
+	c.To, c.Redirect = "", ""
+	if _, err := c.compileRegex(); err == nil && c.When != "" {
+		c.when, _ = when.Compile(c.When) // it is a part of r's
+	}
+	return &c
 }
 
 // exampleOtherHosts returns hosts with which a client may reach the routes without a host: some names
