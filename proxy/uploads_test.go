@@ -103,6 +103,9 @@ func TestUploadHasALengthWhileItFits(t *testing.T) {
 			{"POST", "/", "Incremental: ?0", withLength, rejected},
 			{"POST", "/", "Incremental: ?1;a=b", "length -1, read 300000", streamed},
 			{"POST", "/buffered", "Incremental: ?1", withLength, rejected},
+			{"POST", "/", "Incremental: ?1\nContent-Type: multipart/form-data; boundary=a", withLength, rejected},
+			{"POST", "/", "Incremental: ?1\nContent-Type: application/x-www-form-urlencoded", withLength, rejected},
+			{"POST", "/", "Incremental: ?1\nUpload-Complete: ?1", withLength, rejected},
 		} {
 			for size, want := range map[int]string{150_000: tc.small, 450_000: tc.large} {
 				got := b.startUpload(t, tc.method, tc.path, tc.header).finish(make([]byte, size), make([]byte, size))

@@ -43,11 +43,14 @@ var streamingProtocols = []struct {
 	{header: "X-Accel-Buffering", value: "no", streaming: StreamAlways},
 	{header: "Content-Type", value: "text/event-stream", streaming: StreamAlways},
 	{header: "Content-Type", value: "multipart/x-mixed-replace", streaming: StreamAlways},
-	{header: "Incremental", value: "?1", streaming: StreamByDefault}, // RFC 10036
 	{header: "Content-Type", value: "application/x-git-receive-pack-request", streaming: StreamWhenFull},
 	{path: regexp.MustCompile(`/v2/.+/blobs/uploads/`), streaming: StreamWhenFull}, // container registries
 	{header: "Tus-Resumable", streaming: StreamInParts},
 	{header: "Upload-Complete", streaming: StreamInParts}, // draft-ietf-httpbis-resumable-upload
+	// An upload waits for no reply, even if it is marked as incremental.
+	{header: "Content-Type", value: "multipart/form-data", streaming: NoStreaming},
+	{header: "Content-Type", value: "application/x-www-form-urlencoded", streaming: NoStreaming},
+	{header: "Incremental", value: "?1", streaming: StreamByDefault}, // RFC 10036
 }
 
 // StreamingOf looks up the protocol of a request, or of a response, for which urlPath is "".
