@@ -295,7 +295,7 @@ func TestStatusSaysHowToDeclareWaitingPolls(t *testing.T) {
 				time.Sleep(20 * time.Second)
 				s.startPolls(100, 0)
 				time.Sleep(40 * time.Second)
-				s.entry.wantFinding("overload", `path = "/poll" and long_poll = true`)
+				s.entry.wantFinding("overload", `path_regex = '^/poll$' and long_poll = true`)
 			})
 		}
 	}

@@ -169,7 +169,11 @@ func (at *attempt) recordWaitingPoll() {
 	x := at.x
 	isLong := x.purpose().Kind == classify.Other && x.now.Sub(at.start) > maxWorkMean && !x.endpoint().isWork(x.uptime())
 	if (at.isSupposedPoll() || isLong) && (x.req.Has(h1.Referer) || x.req.Has(h1.Cookie) || x.req.Has(h1.Authorization)) {
-		x.h.overloads.RecordPoll(x.now, x.outcome.Farm, x.path.Normalized)
+		var hosts []string
+		if x.route != nil {
+			hosts = x.route.Host
+		}
+		x.h.overloads.RecordPoll(x.now, x.outcome.Farm, hosts, x.path.Normalized)
 	}
 }
 
@@ -210,8 +214,8 @@ func (h *Proxy) overloadFindings(now time.Time) (out []finding.Finding) {
 			}
 		}
 		remedy := overloadRemedy(summary, site)
-		if path := h.overloads.PollPath(now, f.Name); path != "" {
-			remedy += fmt.Sprintf("; if %[1]s has long polls, add a [[route]] with path = %[1]q and long_poll = true", path)
+		if criteria := h.overloads.PollRoute(now, f.Name); criteria != "" {
+			remedy += "; if the calls that wait are long polls, give the fronts a [[route]] with " + criteria + " and long_poll = true"
 		}
 		found := finding.New(finding.Overload, problem, remedy, since).About(f.Name)
 		found.Urgent = summary.HotURL() != "" && !summary.HasOneNetwork() // a crowd, which waits itself

@@ -55,38 +55,6 @@ type Tracker struct {
 	polls map[string]waitingPoll
 }
 
-type waitingPoll struct {
-	path string
-	at   time.Time
-}
-
-// RecordPoll notes that a request which looks like a long poll has met a queue. It keeps the path
-// only up to the first segment that may be an ID or a secret.
-func (t *Tracker) RecordPoll(now time.Time, farm, path string) {
-	endsInID := func() bool { return strings.ContainsAny(path[strings.LastIndexByte(path, '/')+1:], "0123456789") }
-	for redacted := human.RedactPath(path); !strings.HasPrefix(redacted, path) || endsInID(); {
-		path = path[:max(strings.LastIndexByte(path, '/'), 0)]
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.polls == nil {
-		t.polls = map[string]waitingPoll{}
-	}
-	if len(path) > 1 && len(path) <= maxTextLen && human.Printable(path) == path {
-		t.polls[strings.Clone(farm)] = waitingPoll{strings.Clone(path), now}
-	}
-}
-
-// PollPath returns the last path of RecordPoll, or "" if there was none lately.
-func (t *Tracker) PollPath(now time.Time, farm string) string {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if now.Sub(t.polls[farm].at) > time.Minute {
-		delete(t.polls, farm)
-	}
-	return t.polls[farm].path
-}
-
 // QueuedSince records whether the farm has a queue, and returns since when it has had one.
 func (t *Tracker) QueuedSince(now time.Time, farm string, hasQueue bool) time.Time {
 	t.mu.Lock()

@@ -120,23 +120,3 @@ func FuzzClassifyReferer(f *testing.F) {
 		}
 	})
 }
-
-func TestPollPathHoldsNoSecret(t *testing.T) {
-	for path, want := range map[string]string{
-		"/chat/updates":      "/chat/updates",
-		"/chat/updates/4711": "/chat/updates",
-		"/poll/c2VjcmV0LXRva2VuLTEyMzQ1Njc4OTA/next": "/poll",
-		"/4711":       "", // a route for / would exempt the whole site
-		"/chat\x1b[J": "",
-	} {
-		var tracker Tracker
-		now := time.Now()
-		tracker.RecordPoll(now, "web", path)
-		if got := tracker.PollPath(now, "web"); got != want {
-			t.Errorf("after a poll of %q, the path is %q, want %q", path, got, want)
-		}
-		if got := tracker.PollPath(now.Add(2*time.Minute), "web"); got != "" {
-			t.Errorf("two minutes after a poll of %q, the path is still %q", path, got)
-		}
-	}
-}
