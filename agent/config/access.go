@@ -113,7 +113,11 @@ func (p *parser) warnBypass(b route.Bypass) {
 		default:
 			cause, fix = other+" matches first", "repeat the setting for the host and port of that route"
 		}
-		fix += ", or mark that route with inherit = false if this is intended"
+		if b.ByInherits {
+			fix += ", or, if this is intended, add a route for only that URL with inherit = false, which drops all rules that it inherits"
+		} else {
+			fix += ", or mark that route with inherit = false if this is intended"
+		}
 	}
 	warn := p.warnWithRemedy
 	if b.Inheritable {

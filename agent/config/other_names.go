@@ -15,7 +15,7 @@ import (
 func (c *Config) CheckNames() error { return c.Access.undecided.OrNil() }
 
 // namePlaceholder stands in the advice for the names that a host_regex matches.
-const namePlaceholder = "EACH.NAME.IN.USE"
+const namePlaceholder = "<each name>"
 
 // reportOtherNames reports each route by which unlisted names get around rules, and returns the
 // remaining bypasses. originFarm is the farm of the requests that match no route, or "".
@@ -43,7 +43,7 @@ func (p *parser) reportOtherNames(bypasses []route.Bypass, originFarm string) (r
 			by = "the route in " + p.Where(p.routeTables[b.By].Line(), line) + " has no host"
 		}
 		problem := describeBypass(b) + ", because " + by
-		remedy := p.describeNameChoice(b.By, p.withoutServedNames(names[b.By]), originFarm)
+		remedy := p.describeNameChoice(b, p.withoutServedNames(names[b.By]), originFarm)
 		p.warnAccess(line, problem, remedy)
 		p.cfg.Access.undecided = append(p.cfg.Access.undecided, p.At(line, "%s: %s", []any{problem, remedy}))
 	}
@@ -64,9 +64,10 @@ func (p *parser) withoutServedNames(names []string) []string {
 	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return isServed[name] })
 }
 
-// describeNameChoice gives the lines for both meanings of a route without host. by is its index,
-// or -1 for the local origin, and names are the guarded ones that it serves.
-func (p *parser) describeNameChoice(by int, names []string, originFarm string) string {
+// describeNameChoice gives the lines for both meanings of b's route without host, or of the local
+// origin. names are the guarded ones that it serves.
+func (p *parser) describeNameChoice(b route.Bypass, names []string, originFarm string) string {
+	by := b.By
 	const refusal = `a [[route]] with path = "/" and answer = 404`
 	hosts := `host = ["` + strings.Join(names, `", "`) + `"]`
 	var closed, open string
@@ -80,16 +81,29 @@ func (p *parser) describeNameChoice(by int, names []string, originFarm string) s
 	default:
 		closed = "add " + hosts + " to that route"
 	}
+	if by >= 0 && len(names) > 0 && p.hasPathsForAnyHost(by) { // they would come after it
+		closed += ", and to the other routes without host that have a farm, an answer or a redirect"
+	}
 	if by >= 0 && originFarm != "" && p.cfg.Route[by].TakesAllPaths() { // the origin would take its place
 		closed += ", and add " + refusal
 	}
-	if by < 0 {
+	switch {
+	case by < 0:
 		open = `add a [[route]] with path = "/" and inherit = false`
-	} else {
+	case b.ByInherits: // inherit = false would open a guarded page
+		open = "list them in the host of that route too"
+	default:
 		open = "add inherit = false to that route, which drops all rules that it inherits"
 	}
-	if by >= 0 && slices.Contains(names, namePlaceholder) && !p.cfg.Route[by].TakesAllPaths() { // it would drop that rule too
-		open = "replace host_regex with host, and " + open
-	}
 	return "if visitors use no other name, " + closed + "; if other names are a public site, " + open
+}
+
+// hasPathsForAnyHost reports whether a route other than the given one serves some paths of all hosts.
+func (p *parser) hasPathsForAnyHost(except int) bool {
+	for i, r := range p.cfg.Route {
+		if i != except && len(r.Host) == 0 && !r.TakesAllPaths() && (r.Farm != "" || r.Responds()) {
+			return true
+		}
+	}
+	return false
 }

@@ -41,11 +41,13 @@ func TestUnlistedNamesNeedADecision(t *testing.T) {
 		{web + admin, automaticHTTPS + "[proxy]\ntrusted_proxies = '10.1.1.1'", `add host = ["a.test"]`, "", ""},
 		{web + hidden, "", `add host = ["a.test"] to that route;`, web + ", host = ['a.test']" + hidden, web + ", inherit = false" + hidden},
 		{hidden[3:], localOrigin, `add a [[route]] with host = ["a.test"]`, "", ""},
-		{web + pattern, "", `add host = ["EACH.NAME.IN.USE"]`, web + ", host = ['a.test', 'b.test']" + pattern, web + ", inherit = false" + pattern},
-		{web + pattern + ", path_regex = '^/adm'" + admin, automaticHTTPS, `add host = ["EACH.NAME.IN.USE"]`, "", ""},
-		{web + pattern + ", farm = 'web'", "", `add host = ["EACH.NAME.IN.USE"]`, "", ""},
-		{"path = '/api', farm = 'web'" + pattern, "", "replace host_regex with host, and add inherit = false", "", ""},
-		{pattern[3:], localOrigin, `add a [[route]] with host = ["EACH.NAME.IN.USE"]`, "", ""},
+		{web + pattern, "", `add host = ["<each name>"]`, web + ", host = ['a.test', 'b.test']" + pattern, web + ", inherit = false" + pattern},
+		{web + pattern + ", path_regex = '^/adm'" + admin, automaticHTTPS, `add host = ["<each name>"]`, "", ""},
+		{web + pattern + ", farm = 'web'", "", `add host = ["<each name>"]`, "", ""},
+		{"path = '/api', farm = 'web'" + pattern, "", "list them in the host of that route too", "", ""},
+		{web + ", listen = 8443" + admin, tlsListener, "list them in the host of that route too", "", ""},
+		{web + admin + " | path = '/old', answer = 404", "", "and to the other routes without host", "", ""},
+		{pattern[3:], localOrigin, `add a [[route]] with host = ["<each name>"]`, "", ""},
 
 		{routes: web + admin, rest: automaticHTTPS},
 		{routes: web + hidden, rest: automaticHTTPS},
@@ -84,6 +86,19 @@ func TestUnlistedNamesNeedADecision(t *testing.T) {
 			if own/100 != 4 || (other != 404) != isOpen || other == 403 {
 				t.Errorf("%s: /admin gives %d, and %d under another name", routes, own, other)
 			}
+		}
+	}
+}
+
+func TestWarningAdvisesNothingThatDropsAnotherRule(t *testing.T) {
+	const site = "host = ['a.test', 'b.test'], farm = 'web' | host = 'a.test', path = '/private', allow = ['192.0.2.0/24']"
+	for routes, want := range map[string]string{
+		site: "mark that route",
+		site + " | path = '/admin', allow = ['192.0.2.0/24']": "add a route for only that URL",
+	} {
+		c, err := parseWithRoutes(t, routes, "", nil)
+		if err != nil || !strings.Contains(fmt.Sprint(c.Access.Warnings), want) {
+			t.Errorf("%s: got %v and the error %v, want %q", routes, c, err, want)
 		}
 	}
 }

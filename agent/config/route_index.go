@@ -76,7 +76,8 @@ func (p *parser) checkDuplicateRoutes() {
 			case hasFewerNames && respondsItself(p.routeTables[i]):
 				remedy = "remove that name from the other route"
 			case hasFewerNames && isSiteRoute(p.routeTables[earliest]) && !hasRules(p.routeTables[earliest]):
-				remedy = "give this route all names of that site, or merge the two"
+				remedy = "give this route all names of that site or, if the others are public, give it the site's farm " +
+					"and remove its names from that route"
 			}
 			p.Errorf(line, "route.path %q duplicates %s for %s: %s", r.Path,
 				p.Where(p.routeTables[earliest].LineOf("path"), line), hosts, remedy)

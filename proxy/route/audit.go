@@ -25,6 +25,8 @@ type Bypass struct {
 	// OtherName reports that the example has a host which no route lists, and that the rules would
 	// stop it if such a host were known to be no site.
 	OtherName bool
+	// ByInherits reports that By inherits an access rule, which inherit = false would drop.
+	ByInherits bool
 }
 
 // Opening describes requests that escape a header rule, or that an exemption for files admits

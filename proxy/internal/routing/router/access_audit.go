@@ -47,9 +47,26 @@ func (t *Table) Bypasses() (all []route.Bypass) {
 		}
 		a.checkOtherHostsAndPorts(p, kinds)
 		a.checkDestinations(p)
-		all = append(all, a.found...)
+		for _, b := range a.found {
+			b.ByInherits = b.By >= 0 && t.Routes.inheritsAccessRule(t.Routes.All()[b.By])
+			all = append(all, b)
+		}
 	}
 	return all
+}
+
+// inheritsAccessRule reports whether o comes before a route with an access rule for some request.
+func (rs *Routes) inheritsAccessRule(o *Route) bool {
+	return slices.ContainsFunc(rs.scopes().overlapping(o), func(r *Route) bool {
+		comesFirst := func(host string) bool {
+			if (len(o.Listen) > 0) != (len(r.Listen) > 0) {
+				return len(o.Listen) > 0
+			}
+			return routePrecedes(o, r, host)
+		}
+		return r != o && slices.ContainsFunc(auditKindsOf(r), auditKind.inheritable) && routesOverlap(o, r) &&
+			slices.ContainsFunc(commonHosts(o, r), comesFirst)
+	})
 }
 
 // auditKind is the index of an access rule in ruleKinds, or otherRules.
