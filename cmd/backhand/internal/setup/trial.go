@@ -83,6 +83,7 @@ type trialFault struct{ text, remedy string }
 const (
 	ruleRemedy   = "change that rule on the scheme or port by hand"
 	gainRemedy   = ruleRemedy + ", or let the server read the visitor's address; see applications.md in the manual"
+	localRemedy  = "keep the rules of private pages; for a public one, remove its rule on addresses"
 	closedRemedy = "if that site is meant to be public, replace the rule that admits only this host by listening only on loopback"
 )
 

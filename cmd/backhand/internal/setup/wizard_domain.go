@@ -155,7 +155,7 @@ func (w *wizard) checkMovedSites() error {
 	}
 	w.config.ServesOtherNames = slices.ContainsFunc(readSites(w.ctx, w.portOwner).names, isUnlistable)
 	if w.config.ServesOtherNames {
-		fmt.Fprintf(w.out, "note: %s has a pattern or an address among its names, so it also gets all other names\n", w.portOwner)
+		fmt.Fprintf(w.out, "note: %s has a pattern, an address or a bare host name among its names, so it also gets all other names\n", w.portOwner)
 	}
 	missing := slices.DeleteFunc(siteNames(w.ctx, w.portOwner), isCertified)
 	if len(missing) > 0 {

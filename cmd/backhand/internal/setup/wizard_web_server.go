@@ -235,7 +235,7 @@ func (e *originEdit) reportTrial(ctx context.Context, editRemedy string, report 
 	case e.trial.isUnedited:
 		report(doctor.Note, " lacks lines that pass on the visitor's address, scheme and host name", editRemedy)
 	case len(result.local) > 0:
-		report(doctor.Note, " shows "+human.List(result.local, maxListedPages)+" only to this host", closedRemedy)
+		report(doctor.Note, " shows "+human.List(result.local, maxListedPages)+" only to this host", localRemedy)
 	case result.tried == 0:
 		report(doctor.Note, " was not tested", "it is too busy; try again later")
 	default:
