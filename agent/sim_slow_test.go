@@ -215,6 +215,55 @@ func TestSimulatedLongSlowSpellSendsOneMessage(t *testing.T) {
 	}
 }
 
+// A call that took 0.5 s now takes 4 s. That is slowness only if somebody waits for it.
+//
+//ci:slow
+func TestSimulatedSlownessMeansThatVisitorsWait(t *testing.T) {
+	lab.Long(t)
+	t.Parallel()
+	for _, tt := range []struct {
+		name, path string
+		clients    byte
+		pause      time.Duration
+		spells     int
+		messages   []string
+	}{
+		{"a chat", "/poll", 5, 50 * time.Millisecond, 0, nil},
+		{"an assistant", "/events", 5, 3 * time.Second, 0, nil},
+		{"a large account", "/orders", 1, 3 * time.Second, 1, nil},
+		{"a quiet API", "/orders", 3, 15 * time.Second, 1, []string{"is slow"}},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			t.Parallel()
+			simulate(t, 1, func(c *simCluster) {
+				s, slowAt := &timedSite{notifiedSite: c.startNotifiedSite(2, false)}, time.Now().Add(3*time.Minute)
+				for _, h := range s.members {
+					h.app.handler.Store(new(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+						if r.URL.Path == "/events" {
+							w.Header().Set("Content-Type", "text/event-stream")
+							w.(http.Flusher).Flush()
+						}
+						if r.Method == http.MethodPost && pace.Sleep(c.ctx, 500*time.Millisecond) && time.Now().After(slowAt) {
+							pace.Sleep(c.ctx, 3500*time.Millisecond)
+						}
+						fmt.Fprint(w, "data: answer\n\n")
+					})))
+				}
+				for i := range tt.clients {
+					v := s.newVisitor(20 + i)
+					s.repeat(tt.pause, func() { v.send(http.MethodPost, fmt.Sprint("http://", s.members[0].addr, tt.path)) })
+				}
+				s.wantMessages(11*time.Minute, tt.messages...)
+				for _, h := range s.members {
+					if spells := s.listSpells(h); len(spells) != tt.spells {
+						t.Errorf("%v has the spells %+v", h, spells)
+					}
+				}
+			})
+		})
+	}
+}
+
 //ci:slow
 func TestSimulatedSlowSpellOfASecondSendsNoMessage(t *testing.T) {
 	lab.Long(t)

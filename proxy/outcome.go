@@ -48,8 +48,12 @@ type Outcome struct {
 	Hop    bool // the request came over a trusted hop
 	Stream bool // it was for a WebSocket, an event stream or a known long poll, so Wait may be long
 	// ServerTime is like Took, without the time in which the client did not keep up. It is 0
-	// without a response, and for a stream, a supposed long poll or a large upload.
+	// without a response, and for a stream, a supposed long poll, a repeat or a large upload. For any
+	// other response that is a series of events, it is Wait.
 	ServerTime time.Duration
+	// IsRepeat means that the request is a slow call which its client has sent as soon as the last one
+	// had ended, as a chat does. Nobody waits for it.
+	IsRepeat bool
 	// Cost is the part of Took in which the last member had the request, without the time in which the
 	// client did not keep up. It includes a wait at that member's agent, but not at this one. It is 0
 	// for a stream, a supposed long poll or a large upload.

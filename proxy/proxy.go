@@ -102,6 +102,7 @@ type Proxy struct {
 	via20           []byte
 	hedging         hedgeState
 	endpoints       endpointCache
+	callers         callers
 
 	lastEviction      atomic.Pointer[eviction]
 	rates             *rate.Table

@@ -43,6 +43,9 @@ func (all pageCounts) advance(cs *clusterStatus) (pages map[node.PageSource]node
 			if added.Pages == 0 {
 				continue
 			}
+			if p := cs.history.speeds[c.Farm]; p != nil && added.Slow > 0 && !c.IsOfFew {
+				p.sharedAt = cs.now
+			}
 			source := c.PageSource
 			if source.IsMember {
 				source.Name = cmp.Or(source.Name, n.Name)

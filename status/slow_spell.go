@@ -18,7 +18,7 @@ const (
 	EventStateSlow = "slow"
 
 	// A spell needs a message once it has lasted urgentSpellTime, if its slow pages take urgentWait
-	// and are urgentShare of the farm's.
+	// and are urgentShare of the farm's, and several clients have had them meanwhile.
 	urgentSpellTime, urgentWait, urgentShare = 5 * time.Minute, 2 * time.Second, 0.1
 	// maxSpellTime is how long a spell keeps its times from becoming the usual ones.
 	maxSpellTime = 24 * time.Hour
@@ -38,6 +38,7 @@ type farmSpeed struct {
 	minority pageSpeed
 	sample   node.PageTally // the clients' pages that minority has not judged yet
 	spell    *slowSpell     // nil while none is slow
+	sharedAt time.Time      // when several clients last had slow pages
 
 	// These fade with the time constant urgentSpellTime.
 	compared, slow, slowLevels float64
@@ -205,7 +206,7 @@ func (p *farmSpeed) updateSpell(cs *clusterStatus, f *farmStatus, elapsed time.D
 		s.evidence.add(cs, f, p, elapsed.Seconds())
 	}
 	wait := node.Level(FiniteOrZero(p.slowLevels / p.slow)).Duration()
-	isFelt := wait >= urgentWait && (len(now.sites) > 0 || p.slow >= urgentShare*p.compared)
+	isFelt := wait >= urgentWait && cs.now.Sub(p.sharedAt) < urgentSpellTime && (len(now.sites) > 0 || p.slow >= urgentShare*p.compared)
 	s.isUrgent = s.isUrgent || (isFelt && s.until.Sub(s.since) >= urgentSpellTime)
 
 	if s.event == nil {

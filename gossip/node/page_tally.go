@@ -104,5 +104,7 @@ type PageCount struct {
 	PageSource
 	Series uint32 `json:"Series"` // changes whenever the total starts again
 	IsNew  bool   `json:"IsNew"`  // the series has begun within the last few beats
+	// IsOfFew means that the farm's recent slow pages at this node are those of one or two clients.
+	IsOfFew bool `json:"IsOfFew"`
 	PageTally
 }

@@ -204,7 +204,8 @@
 // node with more of them announces them in rotation. For each [node.PageCount]:
 //
 //	1  length of the rest of the entry
-//	1  bit 0 it counts a member's pages, bit 1 its series is new, bit 2 the pages are quick
+//	1  bit 0 it counts a member's pages, bit 1 its series is new, bit 2 the pages are quick,
+//	   bit 3 only one or two clients have lately had slow pages
 //	   farm, string of 1 to 32 bytes
 //	   site or member, string of at most 128 bytes
 //	   series, count

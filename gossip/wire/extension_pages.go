@@ -16,6 +16,7 @@ const (
 	pagesOfMemberBit = 1 << iota
 	newSeriesBit
 	quickPagesBit
+	fewClientsBit
 )
 
 // PageCountSize returns how much of [MaxPagesSize] a count takes.
@@ -26,7 +27,8 @@ func PageCountSize(c *node.PageCount) int {
 
 func appendPageCount(b []byte, c *node.PageCount) []byte {
 	start := len(b)
-	b = append(b, 0, bitIf(c.IsMember, pagesOfMemberBit)|bitIf(c.IsNew, newSeriesBit)|bitIf(c.IsQuick, quickPagesBit))
+	b = append(b, 0, bitIf(c.IsMember, pagesOfMemberBit)|bitIf(c.IsNew, newSeriesBit)|
+		bitIf(c.IsQuick, quickPagesBit)|bitIf(c.IsOfFew, fewClientsBit))
 	b = appendString(appendString(b, c.Farm, node.MaxFarm), c.Name, node.MaxPageSource)
 	b = binary.AppendUvarint(b, uint64(c.Series))
 	for _, n := range c.Fields() {
@@ -63,7 +65,7 @@ func (p *Parser) parsePages(r *reader, n *node.Node) {
 	for len(r.b) > 0 && r.ok() {
 		entry := reader{b: r.readBytes(int(r.u8()))}
 		flags := entry.u8()
-		c := node.PageCount{IsNew: flags&newSeriesBit != 0}
+		c := node.PageCount{IsNew: flags&newSeriesBit != 0, IsOfFew: flags&fewClientsBit != 0}
 		c.IsMember, c.IsQuick = flags&pagesOfMemberBit != 0, flags&quickPagesBit != 0
 		c.Farm = p.readString(&entry)
 		c.Name = p.readString(&entry)

@@ -89,6 +89,7 @@ type farm struct {
 	ownPages    *counters // that the local origin has served
 	otherPages  *counters // of this agent's clients, for no known site
 	staticPages atomic.Pointer[map[string]*counters]
+	slowClients slowClients
 
 	record
 	checks

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"backhand/gossip/node"
 	"backhand/gossip/wire"
@@ -125,16 +126,19 @@ func (c *Component) findMemberCounters(f *farm, o *proxy.Outcome) *counters {
 func (c *Component) AnnounceCounts() (counts []node.PageCount) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	isOfFew := false
 	collect := func(both *counters) {
 		for _, n := range [...]*counter{&both.ordinary, &both.quick} {
 			wasQueued := n.unsent > 0
 			n.collect(&c.series)
+			n.total.IsOfFew = isOfFew && n.total.Slow > 0
 			if n.unsent > 0 && !wasQueued {
 				c.queue = append(c.queue, n)
 			}
 		}
 	}
 	for _, f := range *c.farms.Load() {
+		isOfFew = f.slowClients.areFew(time.Now())
 		collect(f.ownPages)
 		collect(f.otherPages)
 		for _, s := range f.sites.Load().byName {

@@ -17,6 +17,7 @@
 //	sites.go     the list of sites for the status
 //	usual_time.go the usual time of each page
 //	timing.go    whether one request was slow
+//	slow_clients.go whether several clients have had slow pages
 //	counts.go    the totals that beats carry to the status and the history
 //
 // # The agent's own requests

@@ -149,6 +149,9 @@ func (c *Component) recordSuccess(f *farm, page key, o *proxy.Outcome) {
 	client := clientKey(o)
 	c.clients.set(client, wasServed)
 	t := c.timePage(f, page, client, o)
+	if t.speed == slow {
+		f.slowClients.add(client, o.Start)
+	}
 	if t.speed >= timely {
 		c.findMemberCounters(f, o).add(t)
 	}

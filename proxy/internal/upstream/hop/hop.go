@@ -45,10 +45,10 @@ const HeaderID = "Backhand-Id"
 const IdleTrailer = "Backhand-Idle: 1\r\n"
 
 // HeaderKind tells the member's agent what the front knows about a request: "work", "stream",
-// "pinned" or the last two. "last-resort" adds that the front knows of the failed health check. The
-// header is read only in a trusted hop and grants no access, so it is not signed. Older agents drop
-// it and never send it. Without it, the member reports its errors as load, so "work" is sent only
-// for chains with byError.
+// "pinned" or the last two. "last-resort" adds that the front knows of the failed health check, and
+// "repeat" that the client has repeated the call at once. The header is read only in a trusted hop
+// and grants no access, so it is not signed. Older agents drop it and never send it. Without it, the
+// member reports its errors as load, so "work" is sent only for chains with byError.
 const HeaderKind = "Backhand-Kind"
 
 // HeaderReputation tells the member's agent how the client has behaved, because only the front sees
