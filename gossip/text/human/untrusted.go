@@ -1,6 +1,7 @@
 package human
 
 import (
+	"net/url"
 	"regexp"
 	"strings"
 	"unicode"
@@ -34,7 +35,9 @@ func RedactPath(target string) string {
 	segments := strings.Split(path, "/")
 	for i, s := range segments {
 		s, _, _ = strings.Cut(s, ";")
-		if secretSegment.MatchString(s) || (len(s) >= minToken && threeCapitals.MatchString(s)) {
+		if word, err := url.PathUnescape(s); err == nil && harmlessSegment.MatchString(word) {
+			s = word
+		} else if secretSegment.MatchString(s) || (len(s) >= minToken && threeCapitals.MatchString(s)) {
 			s = "*"
 		}
 		segments[i] = s
@@ -43,6 +46,10 @@ func RedactPath(target string) string {
 }
 
 var secretSegment = regexp.MustCompile(`[0-9%@=]|[A-Za-z]{16}`)
+
+// harmlessSegment matches the exceptions: a version, a protocol, a wiki's special page, and a word
+// with letters beyond ASCII.
+var harmlessSegment = regexp.MustCompile(`^(v\d\d?|oauth2|saml2|2fa|i18n|s3|Special:[A-Za-z]+|[\pL\pM]{0,7}[^\P{L}[:ascii:]][\pL\pM]{0,7})$`)
 
 var threeCapitals = regexp.MustCompile(`([A-Z].*){3}`)
 

@@ -14,6 +14,8 @@ func TestRedactPath(t *testing.T) {
 		"/wiki/Special:Search?q=secret":  "/wiki/Special:Search",
 		"/wp-admin/admin-ajax.php":       "/wp-admin/admin-ajax.php",
 		"/API/cart;jsessionid=AB/pay":    "/API/cart/pay",
+		"/api/v2/oauth2/k7":              "/api/v2/oauth2/*",
+		"/%E5%95%86%E5%93%81/%1B%5B":     "/商品/*",
 		"/orders/17/edit":                "/orders/*/edit",
 		"/reset/kTzQwHbXeRmJvLpYcNsDaG":  "/reset/*",
 		"/reset/ktzqwhbxermjvlpycnsdag/": "/reset/*/",

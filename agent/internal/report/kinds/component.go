@@ -55,9 +55,16 @@ func (c *Component) isOff() bool { return c.opt.Config().Status.NoRecentRequests
 
 // Record counts a finished request, unless its member's own agent does.
 func (c *Component) Record(o *proxy.Outcome) {
-	if o.Cost > 0 && (o.Self || o.IsForStaticMember()) && !c.isOff() {
+	if o.Cost > 0 && (o.Self || o.IsForStaticMember()) && !c.isOff() && !onlyWaits(o) {
 		c.meter.add(o)
 	}
+}
+
+// onlyWaits reports whether a request is probably a poll: its client repeats it at once, and its host
+// stays idle however long it takes.
+func onlyWaits(o *proxy.Outcome) bool {
+	const minIdleShare = 0.5
+	return o.IsRepeat && o.Cost >= time.Second && o.Member != nil && o.Member.Node != nil && o.Member.Node.Stats.CPUIdle >= minIdleShare
 }
 
 // Receive processes another agent's note.
@@ -89,6 +96,7 @@ func (c *Component) addToLedger(sender string, all []entry, now time.Time) {
 // Run implements [component.Component].
 func (c *Component) Run(ctx context.Context) {
 	for ticks := 1; pace.Tick(ctx, tickInterval); ticks++ {
+		c.meter.sites.update(c.opt.Config(), c.opt.Snapshot())
 		isDue := ticks%int(noteInterval/tickInterval) == 0
 		if isDue {
 			c.meter.restartSampling()

@@ -53,6 +53,7 @@ type source struct {
 // meter sums up the requests of this agent. It is safe for concurrent use.
 type meter struct {
 	intervals [numStrata]atomic.Uint32 // n, less one
+	sites     listedSites
 
 	mu        sync.Mutex
 	byStratum [numStrata]uint32
@@ -112,7 +113,7 @@ func (m *meter) findKind(o *proxy.Outcome) (_ history.Kind, isCommon bool) {
 		other.Name = filesName
 		return other, true
 	}
-	r := request{farm: o.Farm, method: o.Method, host: o.Host, target: o.Target, logTime: logOf(o.Cost), isSuccess: pages.IsSuccess(o)}
+	r := request{farm: o.Farm, method: o.Method, site: m.sites.find(siteOf(o.Host)), target: o.Target, logTime: logOf(o.Cost), isSuccess: pages.IsSuccess(o)}
 	kind := m.namer.name(&r)
 	if r.hasNoKind {
 		return other, true

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -15,8 +16,8 @@ import (
 	"backhand/status/history"
 )
 
-// A kind's name is that of its page, as pages.Describe gives it, and the name of its first query
-// parameter. From left to right, each part either stays or becomes *, depending on its siblings:
+// A kind's name is that of its page, as pages.Describe gives it, and its view or else the name of its
+// first query parameter. From left to right, each part either stays or becomes *, depending on its siblings:
 // the parts in the same place of otherwise similar names.
 const (
 	// A part needs minHits successes to stay. A scanner asks for each URL once or twice. Until then,
@@ -64,7 +65,7 @@ type siblings struct {
 
 // request is what a namer works on.
 type request struct {
-	farm, method, host, target string
+	farm, method, site, target string
 	logTime                    float64
 	isSuccess                  bool // only those are learned from
 
@@ -79,9 +80,10 @@ func (n *namer) name(r *request) history.Kind {
 	}
 	segments := strings.Split(strings.Trim(path, "/"), "/")
 	segments = segments[:min(len(segments), maxDepth)]
+	hidePrivate(segments)
 
 	place := maphash.String(n.seed, r.farm)
-	kind := history.Kind{Farm: strings.Clone(r.farm), Site: strings.Clone(n.fold(r, &place, siteOf(r.host), manyBranches))}
+	kind := history.Kind{Farm: strings.Clone(r.farm), Site: strings.Clone(n.fold(r, &place, r.site, manyBranches))}
 	if kind.Site == wildcard {
 		kind.Site = ""
 	}
@@ -99,7 +101,9 @@ func (n *namer) name(r *request) history.Kind {
 	if strings.HasSuffix(path, "/") && !strings.HasSuffix(kind.Name, "/") {
 		kind.Name += "/"
 	}
-	if parameter := FindParameter(r.target); parameter != "" {
+	if view := findView(r.target); view != "" {
+		kind.Name += "?" + n.fold(r, &place, view, manyBranches)
+	} else if parameter := FindParameter(r.target); parameter != "" {
 		kind.Name += "?" + n.fold(r, &place, parameter, manyBranches) + "="
 	}
 	return kind
@@ -112,6 +116,21 @@ func siteOf(host string) string {
 		return ""
 	}
 	return strings.TrimPrefix(name, "www.")
+}
+
+// viewParameter matches a query parameter by which common applications select one of a few views.
+var viewParameter = regexp.MustCompile(
+	`[?&]((?:action|option|view|task|do|route|module|controller|wc-ajax)=[a-zA-Z_/-]+|title=Special(?::|%3A)[a-zA-Z]+)(?:&|/|$)`)
+
+// findView returns the first such parameter with its value, or "".
+func findView(target string) string {
+	if !strings.Contains(target, "?") {
+		return ""
+	}
+	if m := viewParameter.FindStringSubmatch(target); m != nil {
+		return strings.Replace(m[1], "%3A", ":", 1)
+	}
+	return ""
 }
 
 // FindParameter returns the name of the first query parameter that does not just tell a link's

@@ -11,6 +11,7 @@ import (
 	"unsafe"
 
 	"backhand/agent/config"
+	"backhand/gossip/node"
 	"backhand/proxy"
 	"backhand/status/history"
 )
@@ -25,7 +26,9 @@ type site struct {
 func newSite() *site {
 	cfg := new(config.Config)
 	cfg.Node.Name = "www1"
-	return &site{New(Options{Config: func() *config.Config { return cfg }}), rand.New(rand.NewPCG(1, 2)), time.Unix(1e9, 0)}
+	c := New(Options{Config: func() *config.Config { return cfg }})
+	c.meter.sites.add("example.com")
+	return &site{c, rand.New(rand.NewPCG(1, 2)), time.Unix(1e9, 0)}
 }
 
 // request adds a request of a client, which takes about the given time.
@@ -121,12 +124,68 @@ func TestKinds(t *testing.T) {
 	}
 }
 
+func TestKindShowsItsViewAndNoPrivateName(t *testing.T) {
+	for target, want := range map[string]string{
+		"/index.php?title=Jam&action=history":      "/index.php?action=history",
+		"/index.php?title=Special%3ASearch&q=a":    "/index.php?title=Special:Search",
+		"/index.php?id=7&option=com_content":       "/index.php?option=com_content",
+		"/index.php?title=Jam&action=k7zQw4bXe9mJ": "/index.php?title=",
+		"/wiki/Special:RecentChanges":              "/wiki/Special:RecentChanges",
+		"/wiki/User:Alice":                         "/wiki/*",
+		"/wp-comments-post.php":                    "/wp-comments-post.php",
+		"/my-account/edit-address":                 "/my-account/edit-address",
+		"/oauth2/%D0%B2%D1%85%D0%BE%D0%B4":         "/oauth2/вход",
+		"/s/otter":                                 "/s/*",
+		"/doc/blue-otter-ladder-fig":               "/doc/*",
+		"/staff/alice.smith/invoices":              "/staff/*/invoices",
+		"/users/alice/invoices":                    "/users/*/invoices",
+		"/user/login":                              "/user/login",
+		"/explore/repos":                           "/explore/repos",
+		"/alice/plans/issues":                      "/*/*/issues",
+		"/alice/plans.git/info/refs":               "/*/*/info/refs",
+		"/api/v1/repos/alice/plans/pulls":          "/api/v1/repos/*/*/pulls",
+		"/api/v1/tags":                             "/api/v1/tags",
+	} {
+		s := newSite()
+		for range 8 {
+			s.visit("GET "+target, 100)
+		}
+		if got := s.takeCosts(); got[want].Pages != 6 {
+			t.Errorf("%s: got %v, want %s", target, got, want)
+		}
+	}
+}
+
+func TestOnlyListedSitesHaveAName(t *testing.T) {
+	var l listedSites
+	front := &node.Node{Pages: []node.PageCount{{Name: "shop.example (api)"}, {Name: "www9", IsMember: true}}}
+	l.update(&config.Config{Sites: []config.Site{{Names: []string{"www.a.example", "*.preview.example"}}}}, &node.Snapshot{Nodes: []*node.Node{front}})
+	for site, want := range map[string]string{
+		"a.example": "a.example", "shop.example": "shop.example", "x4q9.preview.example": "*.preview.example", "x4q9.a.example": "", "www9": "",
+	} {
+		if got := l.find(site); got != want {
+			t.Errorf("%s is shown as %q, want %q", site, got, want)
+		}
+	}
+}
+
+func TestRepeatedCallsCostNothingOnAnIdleHost(t *testing.T) {
+	for idle, want := range map[float64]int{0.9: 0, 0.1: 1} {
+		s, m := newSite(), &node.Member{Node: new(node.Node)}
+		m.Node.Stats.CPUIdle = idle
+		s.Record(&proxy.Outcome{Cost: 12 * time.Second, IsRepeat: true, Self: true, Member: m, Farm: "web", Status: 404})
+		if got := s.takeCosts(); len(got) != want {
+			t.Errorf("on a host that is %v idle, the costs are %v", idle, got)
+		}
+	}
+}
+
 func TestThirdSuccessCreatesAKind(t *testing.T) {
 	s := newSite()
 	for range 5 {
 		s.visit("GET /wp-json/wp/v2/posts?per_page=40", 100)
 	}
-	if got := s.takeCosts(); len(got) != 2 || got[""].Pages != 2 || got["/wp-json/wp/*/posts?per_page="].Pages != 3 {
+	if got := s.takeCosts(); len(got) != 2 || got[""].Pages != 2 || got["/wp-json/wp/v2/posts?per_page="].Pages != 3 {
 		t.Errorf("got %v", got)
 	}
 }
@@ -175,10 +234,10 @@ func TestKindIsCommonFromFiveClientsOn(t *testing.T) {
 	s := newSite()
 	for client := range commonClients {
 		for range 10 {
-			s.request(client, "GET /invitation/abcdefg", 200, time.Second)
-			s.request(100+client, "GET /invitation/abcdefg", 403, time.Second)
+			s.request(client, "GET /campaign/abcdefg", 200, time.Second)
+			s.request(100+client, "GET /campaign/abcdefg", 403, time.Second)
 		}
-		if c := s.takeCosts()["/invitation/abcdefg"]; c.Pages == 0 || c.IsCommon != (client == commonClients-1) {
+		if c := s.takeCosts()["/campaign/abcdefg"]; c.Pages == 0 || c.IsCommon != (client == commonClients-1) {
 			t.Errorf("after %d clients, it has %+v", client+1, c)
 		}
 	}
@@ -205,7 +264,7 @@ func FuzzName(f *testing.F) {
 	f.Add("GET", "example.com:80", "/a/b.php/?x[]=1&y")
 	f.Add("\x00", "[::1]", "http://a:b@c//\xff?=")
 	f.Fuzz(func(t *testing.T, method, host, target string) {
-		n, r := newNamer(), request{method: method, host: host, target: target, isSuccess: true}
+		n, r := newNamer(), request{method: method, site: host, target: target, isSuccess: true}
 		for range 20 {
 			k := n.name(&r)
 			if text := k.Site + k.Name; k.Name == "" || len(text) > 300 || strings.ContainsAny(text, "\x00\n\x1b") {
