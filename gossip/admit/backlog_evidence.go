@@ -13,6 +13,7 @@ type backlogEvidence struct {
 	slots           float64
 	baselineSamples float64
 	throughput      float64 // requests per second, averaged over several seconds
+	calmSlowdown    float64 // of its last few responses, as a logarithm
 
 	// Since then; old events lose weight.
 	elapsed, arrivals, completions float64
@@ -153,10 +154,11 @@ func (e *backlogEvidence) respondsToArrivals() bool {
 // minMissing is how many responses fail to come before an origin counts as stalled.
 const minMissing = 6
 
-// beganInSilence reports whether the responses had stopped before there was a backlog.
-func (e *backlogEvidence) beganInSilence(pageSeconds float64) bool {
+// beganInStall reports whether the responses had stopped, or were far slower than usual, before there
+// was a backlog.
+func (e *backlogEvidence) beganInStall(pageSeconds float64) bool {
 	const minPages = 4
-	return e.firstSilence.Seconds() > max(minPages*pageSeconds, minMissing/e.throughput)
+	return e.firstSilence.Seconds() > max(minPages*pageSeconds, minMissing/e.throughput) || e.calmSlowdown > math.Log(minPages)
 }
 
 // isStalled reports whether throughput has dropped without a rise in arrivals, as it does when a

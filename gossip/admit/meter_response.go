@@ -115,6 +115,9 @@ func (m *Meter) recordResponseTime(r *Metered, result node.Result, took float64)
 	e.addTurnover(level, ended, weight)
 	switch {
 	case e.elapsed == 0:
+		if isWork && l.limit == 0 {
+			e.calmSlowdown += (slowdown - math.Log(max(level/m.slots, 1)) - e.calmSlowdown) / minMeanSamples
+		}
 	case isWork && (typical == r.path || r.path.inFlight < normal):
 		e.slowdowns.add(slowdown-typical.uncertainty(), weight)
 	case r.path.samples < minPathSamples && r.concurrency > largeBacklog*normal:

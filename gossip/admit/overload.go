@@ -164,7 +164,7 @@ func (m *Meter) judgeBacklog(b backlog) {
 		m.judgeSuspendedBacklog(b)
 	case e.baselineSamples < minBaselineSamples || now-m.firstRequestAt < calmPeriod:
 		m.judgeBacklogWithoutBaseline(b)
-	case b.isStalled(), e.beganInSilence(m.meanCost) && !e.hasSurged:
+	case b.isStalled(), e.beganInStall(m.meanCost) && !e.hasSurged:
 		l.suspendForStall(now)
 	case now < l.provenUntil && b.takesLong() && b.isFlood() && e.hasMoreArrivals():
 		m.startLimit(l.base, reasonRecurring) // before the whole flood is at the origin

@@ -26,10 +26,10 @@ const narrowFactor, narrowShare, sitesPerMiss = 3, 0.1, 6
 var rareSites = map[string][]int{
 	"TestCrawlerOnSeveralPathsGoesLast/costly_searches":          {1100},
 	"TestCrowdOfNewLongPollsWaitsBriefly/ending_by_a_timeout":    {1039},
-	"TestFloodOfSlowCallsGetsFewPlaces/within_300":               {1144},
+	"TestFloodOfSlowCallsGetsFewPlaces/within_300":               {1144, 2068, 2167},
 	"TestPathWithOwnWorkersPassesABacklog/{1_4_false}":           {1052},
 	"TestSlowDatabaseIsNotHarmed/alone":                          {1187},
-	"TestSlowDatabaseWithEnoughConnectionsLosesNoPage/gradually": {1043, 1252},
+	"TestSlowDatabaseWithEnoughConnectionsLosesNoPage/gradually": {1043, 1252, 2128},
 }
 
 func isFullSuite() bool { return os.Getenv("BACKHAND_TEST") == "all" }

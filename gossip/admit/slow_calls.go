@@ -119,6 +119,7 @@ func (m *Meter) endCall(r *Metered, result node.Result) {
 		c.responses++
 		c.seconds += (took.Seconds()/max(float64(level)/m.slots, 1) - c.seconds) / float64(min(c.responses, memory))
 		c.recordResponse(now)
+		m.forgetDoubtfulTime(r.callPath)
 	case c.isSlow && !r.waiting && took > minClientTimeout:
 		c.abandoned++
 	}

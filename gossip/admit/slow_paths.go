@@ -70,17 +70,25 @@ func (m *Meter) startsInOverload() bool {
 // turnsSlow reports whether the times of its calls make the path slow.
 func (m *Meter) turnsSlow(p *pathTime) bool {
 	c := &p.calls
-	switch {
-	case c.isSlow || m.updatedAt < c.limitedUntil || m.startsInOverload():
-		return false
-	case p.samples < knownSamples && c.responses > 2*knownSamples && c.seconds > maxQuickSeconds && m.hasPageLoads():
-		return true // a backlog began before its time was known, and pages can judge it
-	case p.hasQuickCalls():
+	if c.isSlow || p.hasQuickCalls() || m.updatedAt < c.limitedUntil || m.startsInOverload() {
 		return false
 	}
 	// A limit distorts the times, and a crawl of many new paths would get places for each.
 	return m.limiter.limit == 0 || (c.responses == 0 && c.open >= 2) ||
-		(p.samples >= minPathSamples && p.seconds > maxQuickSeconds)
+		(p.samples >= minPathSamples && p.seconds > maxQuickSeconds) || (p.samples == 0 && m.isSlowBesidePages(c))
+}
+
+// isSlowBesidePages reports whether many calls have been slow, on a site whose pages can judge them.
+func (m *Meter) isSlowBesidePages(c *pathCalls) bool {
+	return c.responses > 2*knownSamples && c.seconds > maxQuickSeconds && m.hasPageLoads()
+}
+
+// forgetDoubtfulTime drops a typical time that the path's calls contradict, unless it is clearly
+// quick. A backlog would keep it from being learned again.
+func (m *Meter) forgetDoubtfulTime(p *pathTime) {
+	if !p.calls.isSlow && m.isSlowBesidePages(&p.calls) && (p.samples < knownSamples || !p.hasVeryQuickCalls()) {
+		p.samples = 0
+	}
 }
 
 // isBacklog reports whether the path has several calls open, most of which are late.
