@@ -225,13 +225,14 @@ func TestSimulatedSlownessMeansThatVisitorsWait(t *testing.T) {
 		name, path string
 		clients    byte
 		pause      time.Duration
+		joins      bool // a further client makes one call every ten seconds
 		spells     int
 		messages   []string
 	}{
-		{"a chat", "/poll", 5, 50 * time.Millisecond, 0, nil},
-		{"an assistant", "/events", 5, 3 * time.Second, 0, nil},
-		{"a large account", "/orders", 1, 3 * time.Second, 1, nil},
-		{"a quiet API", "/orders", 3, 15 * time.Second, 1, []string{"is slow"}},
+		{"a chat", "/poll", 5, 50 * time.Millisecond, true, 0, nil},
+		{"an assistant", "/events", 5, 3 * time.Second, false, 0, nil},
+		{"a large account", "/orders", 1, 3 * time.Second, false, 1, nil},
+		{"a quiet API", "/orders", 3, 15 * time.Second, false, 1, []string{"is slow"}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
@@ -249,9 +250,14 @@ func TestSimulatedSlownessMeansThatVisitorsWait(t *testing.T) {
 						fmt.Fprint(w, "data: answer\n\n")
 					})))
 				}
+				call := func(v *simClient, pause time.Duration) {
+					s.repeat(pause, func() { v.send(http.MethodPost, fmt.Sprint("http://", s.members[0].addr, tt.path)) })
+				}
 				for i := range tt.clients {
-					v := s.newVisitor(20 + i)
-					s.repeat(tt.pause, func() { v.send(http.MethodPost, fmt.Sprint("http://", s.members[0].addr, tt.path)) })
+					call(s.newVisitor(20+i), tt.pause)
+				}
+				if tt.joins {
+					call(s.newVisitor(19), 10*time.Second)
 				}
 				s.wantMessages(11*time.Minute, tt.messages...)
 				for _, h := range s.members {

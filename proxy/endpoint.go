@@ -21,6 +21,7 @@ type endpoint struct {
 	lingering       atomic.Int32 // open requests that have been silent for lingerThreshold
 	ended           atomic.Int32 // successful requests, up to maxEnded
 	rejections      atomic.Int32 // recent redirects and 4xx, less the successes since
+	repeats         atomic.Int32 // recent calls that repeated their client's last one, less the others
 
 	// In seconds since the handler was created:
 	workUntil    atomic.Int32 // until then the endpoint is known to be work
@@ -91,7 +92,8 @@ func (x *exchange) endpoint() *endpoint {
 	}
 	e.key.Store(uint32(key >> 32))
 	for _, field := range [...]*atomic.Int32{
-		&e.worstWaitMillis, &e.meanDuration, &e.ended, &e.rejections, &e.workUntil, &e.streamUntil, &e.failingSince, &e.failedAt,
+		&e.worstWaitMillis, &e.meanDuration, &e.ended, &e.rejections, &e.repeats, &e.workUntil, &e.streamUntil,
+		&e.failingSince, &e.failedAt,
 	} {
 		field.Store(0)
 	}

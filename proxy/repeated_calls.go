@@ -11,13 +11,16 @@ import (
 
 // A client that repeats a call as soon as it has ended is a program: a chat that polls, or a batch
 // job. Nobody waits for such a call, so its time says nothing about the site's speed. A client with
-// several open calls may be a server that makes them for its visitors, and does not count.
+// several open calls may be a server that makes them for its visitors, and does not count. While most
+// calls of an endpoint are repeats, so are the others, such as each client's first.
 
 const (
 	// maxRepeatPause allows for a round trip, and for a script that handles the response first.
 	maxRepeatPause = 500 * time.Millisecond
 	// The calls of a quicker endpoint are not followed, because they would make no page slow.
 	minFollowedWait = 250 * time.Millisecond
+	// From minRepeats on, endpoint.repeats shows that. A few other calls end it, even from maxRepeats.
+	minRepeats, maxRepeats = 4, 16
 )
 
 // caller is what one client has lately asked of one endpoint.
@@ -59,14 +62,22 @@ func (t *callers) end(c *caller, now time.Time) {
 func (x *exchange) followCall() {
 	e := x.endpoint()
 	if mean := e.meanDuration.Load(); mean == 0 || max(e.worstWait(), time.Duration(mean-1)*meanUnit) >= minFollowedWait {
-		x.followSlowCall()
+		x.followSlowCall(e)
 	}
 }
 
 //go:noinline
-func (x *exchange) followSlowCall() {
-	if x.caller == nil && !x.isHedgeCopy && x.copier == nil && x.purpose().Kind == classify.Other {
-		client := node.ClientKey(x.outcome.Client) ^ maphash.String(hangSeed, x.outcome.UserAgent)
-		x.caller, x.outcome.IsRepeat = x.h.callers.begin(node.Mix(client)^x.endpointKey(), x.now)
+func (x *exchange) followSlowCall(e *endpoint) {
+	if x.caller != nil || x.isHedgeCopy || x.copier != nil || x.purpose().Kind != classify.Other {
+		return
+	}
+	client := node.ClientKey(x.outcome.Client) ^ maphash.String(hangSeed, x.outcome.UserAgent)
+	x.caller, x.outcome.IsRepeat = x.h.callers.begin(node.Mix(client)^x.endpointKey(), x.now)
+	n := e.repeats.Load()
+	if x.outcome.IsRepeat {
+		storeIfChanged(&e.repeats, min(n+1, maxRepeats))
+	} else {
+		storeIfChanged(&e.repeats, max(n-1, 0))
+		x.outcome.IsRepeat = n >= minRepeats
 	}
 }
