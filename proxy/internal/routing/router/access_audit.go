@@ -377,7 +377,7 @@ func (a *accessAudit) findRequest(pr bypassQuery) (req *when.Request, result whe
 		}
 		// A rewrite leads this request back to the rule. Look for one that it leads elsewhere.
 		routing, _ := ls.Split()
-		d, _ := routing.Terminal().destinationOf(req.Host, req.Path, "")
+		d, _ := cmp.Or(routing.Terminal(), a.table.originRoute).destinationOf(req.Host, req.Path, "")
 		alias := aliasBetween(req.Path, d.path)
 		goals, hasAlias = append(goals, beginsWith(alias.From), when.Not(alias.Condition(a.pathCondition(pr.protected)))), true
 	}
