@@ -113,7 +113,8 @@ func (m *meter) findKind(o *proxy.Outcome) (_ history.Kind, isCommon bool) {
 		other.Name = filesName
 		return other, true
 	}
-	r := request{farm: o.Farm, method: o.Method, site: m.sites.find(siteOf(o.Host)), target: o.Target, logTime: logOf(o.Cost), isSuccess: pages.IsSuccess(o)}
+	site := m.sites.find(siteOf(o.Host))
+	r := request{farm: o.Farm, method: o.Method, site: site, target: o.Target, logTime: logOf(o.Cost), isSuccess: pages.IsSuccess(o)}
 	kind := m.namer.name(&r)
 	if r.hasNoKind {
 		return other, true

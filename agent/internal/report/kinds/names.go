@@ -17,8 +17,8 @@ import (
 )
 
 // A kind's name is that of its page, as pages.Describe gives it, and its view or else the name of its
-// first query parameter. From left to right, each part either stays or becomes *, depending on its siblings:
-// the parts in the same place of otherwise similar names.
+// first query parameter. From left to right, each part either stays or becomes *, depending on its
+// siblings: the parts in the same place of otherwise similar names.
 const (
 	// A part needs minHits successes to stay. A scanner asks for each URL once or twice. Until then,
 	// its requests have no kind, unless it has many siblings.
@@ -127,10 +127,12 @@ func findView(target string) string {
 	if !strings.Contains(target, "?") {
 		return ""
 	}
-	if m := viewParameter.FindStringSubmatch(target); m != nil {
-		return strings.Replace(m[1], "%3A", ":", 1)
+	m := viewParameter.FindStringSubmatch(target)
+	if m == nil {
+		return ""
 	}
-	return ""
+	name, value, _ := strings.Cut(m[1], "=")
+	return name + "=" + human.RedactPath(value)
 }
 
 // FindParameter returns the name of the first query parameter that does not just tell a link's

@@ -131,6 +131,7 @@ func TestKindShowsItsViewAndNoPrivateName(t *testing.T) {
 		"/index.php?id=7&option=com_content":       "/index.php?option=com_content",
 		"/index.php?title=Jam&action=k7zQw4bXe9mJ": "/index.php?title=",
 		"/wiki/Special:RecentChanges":              "/wiki/Special:RecentChanges",
+		"/index.php?view=kTzQwHbXeRmJ":             "/index.php?view=*",
 		"/wiki/User:Alice":                         "/wiki/*",
 		"/wp-comments-post.php":                    "/wp-comments-post.php",
 		"/my-account/edit-address":                 "/my-account/edit-address",

@@ -70,7 +70,8 @@ func (l *listedSites) update(cfg *config.Config, s *node.Snapshot) {
 	}
 	for _, n := range s.Nodes {
 		for _, count := range n.Pages {
-			if name, _, _ := strings.Cut(count.Name, " "); !count.IsMember { // a farm's name may follow
+			if !count.IsMember {
+				name, _, _ := strings.Cut(count.Name, " ") // a farm's name may follow
 				l.add(name)
 			}
 		}
@@ -100,7 +101,8 @@ func (l *listedSites) find(site string) string {
 		return site
 	}
 	for domain := site; domain != ""; {
-		if _, domain, _ = strings.Cut(domain, "."); all["*."+domain] {
+		_, domain, _ = strings.Cut(domain, ".")
+		if all["*."+domain] {
 			return "*." + domain
 		}
 	}

@@ -21,7 +21,8 @@ func (t *Tracker) RecordPoll(now time.Time, farm string, hosts []string, path st
 	if len(path) > maxTextLen || human.Printable(path) != path || strings.ContainsAny(path, "'`") {
 		return
 	}
-	if path = human.RedactPath(path); strings.Trim(path, "/*") == "" { // the route would exempt any page
+	path = human.RedactPath(path)
+	if strings.Trim(path, "/*") == "" { // the route would exempt any page
 		return
 	}
 	t.mu.Lock()

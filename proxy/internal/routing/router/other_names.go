@@ -97,7 +97,8 @@ func (a *accessAudit) passesByOtherName(req *when.Request, l Listener, p *Route,
 	if !isForSomeNames(p) || !p.listensOn(l.Port) || rule.Has(filter.CountsRequests) {
 		return false
 	}
-	if via, _ := a.route(req, l).Split(); p.HostRegex != "" {
+	if p.HostRegex != "" {
+		via, _ := a.route(req, l).Split()
 		return via.Terminal() == nil || !isForSomeNames(via.Terminal())
 	}
 	closed := *a.table
