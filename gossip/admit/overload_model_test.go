@@ -20,7 +20,7 @@ var (
 
 // A site misses a bound narrowly if its figure is at most narrowFactor times as high, or at most
 // narrowShare higher, as suits a share. One site in sitesPerMiss may do so, and none may miss by more.
-const narrowFactor, narrowShare, sitesPerMiss = 3, 0.1, 6
+const narrowFactor, narrowShare, sitesPerMiss = 3, 0.1, 10
 
 // rareSites has, for some tests, the seeds of sites that need a rule which few others do.
 var rareSites = map[string][]int{

@@ -243,21 +243,16 @@ func TestPagesReturnBesideATenant(t *testing.T) {
 	})
 }
 
-// The pages of a busy site often wait for each other. If by chance they take several times as long for
-// half a minute, that is an overload, in which undeclared polls may wait.
+// The pages of a busy site often wait for each other.
 func TestPollsBeginOnABusySite(t *testing.T) {
 	forSites(t, func(t *testing.T, s *modelSite) {
 		s.options.Slots = s.cores
 		s.startAgent()
-		pages := s.arrive(modelClients{load: 0.8, isPage: true})
+		s.arrive(modelClients{load: 0.8, isPage: true})
 		s.runFor(120)
 		polls := s.startPolls(100, 3600)
-		s.measure(troubleSeconds/2, pages)
-		isHealthy := pages.mean() < 4*s.pageTime
-		s.runFor(troubleSeconds / 2)
-		if isHealthy {
-			s.wantAtMost(t, "mean wait of a poll", polls.queued/100, maxChatDelay)
-		}
+		s.runFor(troubleSeconds)
+		s.wantAtMost(t, "mean wait of a poll", polls.queued/100, maxChatDelay)
 	})
 }
 
