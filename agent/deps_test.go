@@ -37,6 +37,7 @@ var allowedImports = map[string]string{
 	"gossip/memberlist":    "gossip gossip/wire",
 	"gossip/node":          "",
 	"gossip/pace":          "",
+	"gossip/pagekey":       "gossip/node",
 	"gossip/sampler":       "gossip/node",
 	"gossip/text/document": "gossip/text/human gossip/text/spelling",
 	"gossip/text/human":    "",
@@ -247,7 +248,7 @@ var allowedImports = map[string]string{
 // isPlumbing reports whether any package may import pkg, except other plumbing, whose imports are
 // listed.
 func isPlumbing(pkg string) bool {
-	return pkg == "gossip/finding" || pkg == "gossip/pace" || strings.HasPrefix(pkg, "gossip/text/")
+	return pkg == "gossip/finding" || pkg == "gossip/pace" || pkg == "gossip/pagekey" || strings.HasPrefix(pkg, "gossip/text/")
 }
 
 // layers gives the rank of each top-level directory. A package imports only from its own directory

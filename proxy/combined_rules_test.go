@@ -41,7 +41,7 @@ func TestRewriteAndResponseRulesAfterRetryOrHedge(t *testing.T) {
 						PathRegex: `^/(.*)`, Farm: "web", To: "/v2/{path.1}?id={path.1}&{query}",
 						Chain: l.chain("order m0 m1"), Hedge: true, RetryOn: []int{503}, Buffer: buffer,
 					})})
-					l.sendAtRate(100, usualTime+time.Millisecond, "/a") // builds up the budget for one hedged request
+					l.sendAtRate(100, usualTime+time.Millisecond, "/a?q=0") // builds up the budget for one hedged request
 
 					res := l.get("/a?q=1", "Accept-Encoding: gzip")
 					coding, body := res.Header.Get("Content-Encoding"), io.Reader(strings.NewReader(res.body))

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"backhand/gossip/pagekey"
 	"backhand/proxy/internal/message/failure"
 	"backhand/proxy/internal/routing/filter"
 	"backhand/proxy/internal/upstream/hop"
@@ -82,7 +83,7 @@ func (u *upstream) reroute() error {
 	x.route = nil
 	x.routingCookies = nil
 	x.replyMemory = 0
-	x.cachedEndpointKey = 0
+	x.outcome.Page = pagekey.Key{}
 	x.hostOverride = ""
 	x.rewrittenPath = nil
 	x.rewrittenQuery = nil

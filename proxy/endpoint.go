@@ -2,18 +2,17 @@ package proxy
 
 import (
 	"cmp"
-	"hash/maphash"
-	"strings"
 	"sync/atomic"
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/gossip/pagekey"
 	"backhand/proxy/internal/detect/hang"
 	"backhand/proxy/internal/upstream/hedging"
 )
 
-// endpoint is the history of requests that probably behave alike, see endpointKey. Concurrent
-// updates may be lost, which does no harm. Fast requests rarely write to it.
+// endpoint is the recent history of a page; see endpointKey. Concurrent updates may be lost, which
+// does no harm. Fast requests rarely write to it.
 type endpoint struct {
 	key             atomic.Uint32
 	worstWaitMillis atomic.Int32 // recent longest wait for response headers; 0: unknown
@@ -35,48 +34,35 @@ type endpoint struct {
 // endpointCache is a lossy cache of endpoints.
 type endpointCache [4096]endpoint
 
-// endpointKey identifies requests with the same farm, method and path. Path segments that contain a
-// digit are taken for IDs and all count as equal. Known polls are apart from their handshakes.
-func (x *exchange) endpointKey() uint64 {
-	if x.cachedEndpointKey != 0 {
-		return x.cachedEndpointKey
-	}
-	const prime = 1099511628211 // FNV-1a
-	key, farm := uint64(x.req.MethodID), x.outcome.Farm
+// pageFarm returns the farm of the request's page. That of a route stays when a forward applies.
+func (x *exchange) pageFarm() string {
 	if x.route != nil {
-		farm = x.route.Farm
+		return x.route.Farm
 	}
-	if x.isDeclaredPoll() {
-		key = ^key
-	}
-	for _, c := range []byte(farm) {
-		key = (key ^ uint64(c)) * prime
-	}
-	segment, isID := uint64(0), false
-	for _, c := range []byte(x.path.Normalized) {
-		switch {
-		case c == '/':
-			key = (key ^ segment) * prime
-			segment = 0
-			isID = false
-		case isID || ('0' <= c && c <= '9'):
-			segment, isID = 1, true
-		default:
-			segment = (segment ^ uint64(c)) * prime
-		}
-	}
-	x.cachedEndpointKey = node.Mix(key ^ segment)
-	return x.cachedEndpointKey
+	return x.outcome.Farm
 }
 
-// pageKey extends endpointKey by the first query parameter, unless that is an ID. Many applications
-// name their pages there, as in /index.php?route=cart.
-func (x *exchange) pageKey() uint64 {
-	first, _, _ := strings.Cut(x.query, "&")
-	if first == "" || strings.ContainsAny(first, "0123456789") {
-		return x.endpointKey()
+// page returns the key of the request's page.
+func (x *exchange) page() pagekey.Key {
+	if o := &x.outcome; o.Page.OnSite == 0 {
+		o.Page = pagekey.Of(x.pageFarm(), o.Method, o.Host, o.Target)
 	}
-	return x.endpointKey() ^ maphash.String(hangSeed, first)
+	return x.outcome.Page
+}
+
+// setFinalPage sets Outcome.Page when the request ends.
+func (x *exchange) setFinalPage() {
+	if o := &x.outcome; o.Farm != "" && (o.Page.OnSite == 0 || o.Farm != x.pageFarm()) {
+		o.Page = pagekey.Of(o.Farm, o.Method, o.Host, o.Target)
+	}
+}
+
+// endpointKey identifies the page on any site. Known polls are apart from their handshakes.
+func (x *exchange) endpointKey() uint64 {
+	if x.isDeclaredPoll() {
+		return ^x.page().AnySite
+	}
+	return x.page().AnySite
 }
 
 // endpoint returns the request's endpoint. It replaces another endpoint in the cache, unless that
@@ -223,8 +209,10 @@ func (e *endpoint) describeFailure(now int32, s *node.Sample) {
 	if since := e.failingSince.Load(); since != 0 {
 		s.FailingFor = time.Duration(max(now-since, 0)) * time.Second
 	}
-	s.NeverServed = e.worstWait() == 0 && e.meanDuration.Load() == 0
+	s.NeverServed = e.isNew()
 }
+
+func (e *endpoint) isNew() bool { return e.worstWait() == 0 && e.meanDuration.Load() == 0 }
 
 func (e *endpoint) isStream(now int32) bool {
 	return now < e.streamUntil.Load() && !e.isWork(now)

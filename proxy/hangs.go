@@ -2,14 +2,12 @@ package proxy
 
 import (
 	"bytes"
-	"cmp"
 	"hash/maphash"
-	"path"
 	"slices"
-	"strings"
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/gossip/pagekey"
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/detect/hang"
 	"backhand/proxy/internal/message/failure"
@@ -19,24 +17,11 @@ import (
 // for a page although that has taken far longer than usual. See also Outcome.Abandoned.
 func (h *Proxy) HangingPages() map[string]int { return h.hangs.Waiting() }
 
-// recordUsualWait adds a response to the history with which long waits are compared. It must
-// precede c.recordWait.
-func (x *exchange) recordUsualWait(c *endpoint, wait time.Duration) {
-	c.hang.RecordResponse()
-	if wait >= hang.MinWait {
-		c.hang.RecordSlowResponse(x.uptime(), wait)
-	}
-	if c.worstWait() == 0 && c.meanDuration.Load() == 0 {
-		x.h.hangs.RecordInDirectory(x.uptime(), x.directoryKey(), wait)
-	}
-}
-
 var hangSeed = maphash.MakeSeed()
 
-// directoryKey identifies the requests whose paths differ only in the last segment.
+// directoryKey identifies the page together with its siblings.
 func (x *exchange) directoryKey() uint32 {
-	dir, _ := path.Split(strings.TrimSuffix(x.path.Normalized, "/"))
-	return uint32(maphash.String(hangSeed, dir)^maphash.String(hangSeed, x.outcome.Farm)) + uint32(x.req.MethodID)
+	return uint32(pagekey.Parent(x.pageFarm(), x.outcome.Method, "", x.outcome.Target).AnySite)
 }
 
 // mayHang reports whether a long wait says something about the farm. An upload's duration depends
@@ -118,84 +103,16 @@ func (x *exchange) judgeWait(since time.Time) bool {
 	e := x.endpoint()
 	d := hang.Departure{
 		Farm: x.outcome.Farm, Directory: x.directoryKey(), Wait: x.now.Sub(since), IsPage: x.isPageLoad(),
-		Client: x.hangClient(), ChecksFail: x.at.isLastResort,
-		ClassUsual: cmp.Or(time.Duration(e.meanDuration.Load())*meanUnit, e.worstWait()),
+		Client: x.hangClient(), ChecksFail: x.at.isLastResort, ClassUsual: x.usualWait(),
 	}
 	if x.route != nil {
 		members := x.site.farmOf(x.h.cfg.Snapshot(), d.Farm).Members
 		d.FarmStalled = !slices.ContainsFunc(members, func(m *node.Member) bool { return m.Live.InTimeSince(since) })
-		d.MemberHangs = x.at.hasHung && slices.ContainsFunc(members, func(m *node.Member) bool {
+		d.MemberHangs = x.at.state == hung && slices.ContainsFunc(members, func(m *node.Member) bool {
 			h := m.Health(x.now)
 			return m.Live == x.at.live && h.State == node.HealthFailing && h.Has(node.FaultHangs)
 		})
 		d.RouteUsual = time.Duration(x.route.latency.Median.Load())
 	}
 	return x.h.hangs.Record(x.uptime(), &e.hang, d)
-}
-
-// checkOriginHang calls Origin.Hangs. Unlike checkMemberHang, it also applies to a hop.
-func (at *attempt) checkOriginHang(now time.Time) {
-	if at.origin == nil || at.origin.Hangs == nil || at.isOriginWarned {
-		return
-	}
-	x, e := at.x, at.x.endpoint()
-	usual := max(e.worstWait(), time.Duration(e.meanDuration.Load())*meanUnit)
-	mayBeLongPoll := at.isStream || x.isDeclaredStream()
-	isWaiting := at.awaitingHeaders && x.body.inMemory() && !mayBeLongPoll
-	if isWaiting && now.Sub(at.sentAt) >= e.hang.Patience(x.uptime(), usual) {
-		at.isOriginWarned = true
-		at.origin.Hangs()
-	}
-}
-
-// mayBeInLull reports whether the request is a poll of a chat that may just have fallen silent. That
-// is no excuse once another request has failed at its member.
-func (at *attempt) mayBeInLull() bool {
-	if !at.x.isDeclaredPoll() {
-		return false
-	}
-	failures, _ := at.live.Failures(at.live, at.sentAt)
-	return failures == 0
-}
-
-// checkMemberHang tells the member's health about a request that has waited far longer than is
-// usual for its path. That is a failure once the client leaves, or after hang.PagePatience.
-func (at *attempt) checkMemberHang(now time.Time) {
-	x, waited := at.x, now.Sub(at.sentAt)
-	if !at.awaitingHeaders || waited < hang.MinWait || at.live == nil || x.route == nil || !x.mayHang() {
-		return
-	}
-	e := x.endpoint()
-	usual := e.worstWait()
-	if usual == 0 {
-		if !x.isPageLoad() && !at.isLastResort {
-			return // it may be a long poll
-		}
-		usual = time.Duration(x.route.latency.P90.Load())
-	}
-	if patience := e.hang.Patience(x.uptime(), usual); waited < patience {
-		if x.isDeclaredPoll() && !at.ended { // streams get no regular checks
-			x.timeouts.scheduleCheck(at.sentAt.Add(patience))
-		}
-		return
-	}
-	if !at.ended {
-		x.timeouts.scheduleCheck(now.Add(time.Second))
-	}
-	if at.mayBeInLull() {
-		return
-	}
-	at.reportHang(waited)
-	if at.mayBeInMovingQueue(now) {
-		return
-	}
-	s := node.Sample{Class: at.class, Result: node.GaveUp}
-	if !at.hasHung && (at.ended || waited >= hang.PagePatience) {
-		at.hasHung, s.Result = true, node.Failed
-		if at.isSticky && !at.metQueue { // in an overload, moving would only add logins
-			at.recordPage(now, true)
-		}
-	}
-	e.describeFailure(x.uptime(), &s)
-	at.live.RecordHang(now, s, uint32(maphash.Comparable(hangSeed, x.hangClient())))
 }

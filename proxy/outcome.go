@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/gossip/pagekey"
 	"backhand/proxy/internal/message/failure"
 )
 
@@ -39,8 +40,9 @@ type Outcome struct {
 	Copy           string
 	ReplacedStatus int
 
-	Route string // its label; "" if no route applied
-	Farm  string // the route's farm, or the one at which forwards ended
+	Route string      // its label; "" if no route applied
+	Farm  string      // the route's farm, or the one at which forwards ended
+	Page  pagekey.Key // in that farm; zero without one
 	// Member is the last member tried. It is nil for a local response, or a local origin that is
 	// not a member. For a forward's URL, it is named after the URL.
 	Member *node.Member

@@ -14,13 +14,16 @@ import (
 // recordResponseTime learns from the response that the client receives.
 func (at *attempt) recordResponseTime() {
 	x := at.x
-	if x.route == nil || at.live == nil || x.res.Status >= 500 {
-		if x.hop == nil && x.res.Status < 500 {
-			x.recordUsualWait(x.endpoint(), at.respondedAt.Sub(at.sentAt))
+	h, took := &x.h.hedging, at.respondedAt.Sub(at.sentAt)
+	if x.res.Status >= 500 {
+		return
+	}
+	if x.route == nil || at.live == nil {
+		if x.body.inMemory() {
+			x.learnWait(took)
 		}
 		return
 	}
-	h, took := &x.h.hedging, at.respondedAt.Sub(at.sentAt)
 	if x.site.hasHedges {
 		h.budget.Add(x.now.Sub(h.epoch), 1)
 	}
@@ -31,15 +34,10 @@ func (at *attempt) recordResponseTime() {
 		// as long as the client has waited.
 		x.endpoint().recordWait(x.outcome.Wait - x.outcome.Held)
 	case x.body.inMemory():
-		e := x.endpoint()
 		if x.isPlainRead() && !at.isStream {
 			inTime = x.route.latency.Record(took)
 		}
-		x.recordUsualWait(e, took)
-		// A fast rejection did no work.
-		if x.res.Status < 400 || took > e.worstWait()+hedging.MinLatency {
-			e.recordWait(took)
-		}
+		x.learnWait(took)
 	}
 	if inTime || (at.overdue && at.live.Active() <= 1) { // its backlog is gone
 		at.live.AnsweredInTime(at.respondedAt)

@@ -32,9 +32,7 @@ func (at *attempt) job() admit.Job {
 	job.File, job.Page = at.class.IsFile(), at.x.isPageLoad()
 	job.Write = !isSafeMethod(at.x.outcome.Method)
 	job.Stream, job.Poll = at.isStream && !at.isSupposedPoll(), at.isSupposedPoll()
-	if at.x.query != "" { // the search /?s=x costs more than /, and misses page caches
-		job.Class, job.Search = node.Mix(job.Class), isAnonymousGet(&at.x.req)
-	}
+	job.Search = at.x.query != "" && isAnonymousGet(&at.x.req)
 	if limit, ok := at.x.hopLoadLimit(); ok {
 		job.Limit = limit
 	}

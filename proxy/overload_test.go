@@ -44,7 +44,7 @@ func TestWaitInAMovingQueueIsNoHang(t *testing.T) {
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
 			l.serve(localOriginAddr, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-				if r.URL.RawQuery == "wait" {
+				if r.URL.RawQuery == "wait=1" {
 					time.Sleep(25 * time.Second)
 				}
 			}))
@@ -52,7 +52,7 @@ func TestWaitInAMovingQueueIsNoHang(t *testing.T) {
 			l.editServices(func(s *node.Service) { s.Queued, s.Completions = tc.queued, tc.completions })
 			snap := l.snapshot("front")
 			l.handler["front"].cfg.Snapshot = func() *node.Snapshot { return snap }
-			l.sendTo(frontAddr, clientAddr, rawRequest("GET", "/"))
+			l.sendTo(frontAddr, clientAddr, rawRequest("GET", "/?wait=0"))
 
 			start, member := time.Now(), snap.Farm("web").Members[0].Live
 			time.AfterFunc(20*time.Second, func() {
@@ -60,7 +60,7 @@ func TestWaitInAMovingQueueIsNoHang(t *testing.T) {
 					t.Errorf("%s: %d requests count as hanging, want %d", name, hangs, tc.wantHangs)
 				}
 			})
-			l.sendTo(frontAddr, clientAddr, rawRequest("GET", "/?wait"))
+			l.sendTo(frontAddr, clientAddr, rawRequest("GET", "/?wait=1"))
 			if took := time.Since(start); took < 25*time.Second {
 				t.Errorf("%s: the request ended after %v", name, took)
 			}

@@ -18,6 +18,7 @@ import (
 	"backhand/gossip/finding"
 	"backhand/gossip/node"
 	"backhand/gossip/pace"
+	"backhand/gossip/pagekey"
 	"backhand/proxy/internal/codec/h2c"
 	"backhand/proxy/internal/copies"
 	"backhand/proxy/internal/detect/handshake"
@@ -62,6 +63,9 @@ type Config struct {
 	// Challenge returns the response to an ACME http-01 challenge, which precedes all routes, or ""
 	// to route the request normally. It may be nil.
 	Challenge func(host, token string) string
+
+	// UsualTime returns the usual time of a page, or 0 if it has none. It may be nil.
+	UsualTime func(pagekey.Key) time.Duration
 
 	// Done is called once per request, after its last byte or its failure. It may be nil.
 	Done func(*Outcome)

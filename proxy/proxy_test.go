@@ -17,6 +17,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"backhand/gossip/node"
+	"backhand/gossip/pagekey"
 	"backhand/proxy/internal/message/headers"
 	"backhand/proxy/internal/upstream/hop"
 	"backhand/proxy/route"
@@ -77,6 +78,7 @@ func TestTwoAgents(t *testing.T) {
 		want := &Outcome{
 			Client: netip.MustParseAddr(clientAddr), Method: "POST", Target: "/a%7eb?x=1;y=2", Proto: "HTTP/1.1",
 			Host: "www.example.com:8080", Route: "/", Farm: "web", Status: 200, Bytes: int64(len(got.body)), Attempts: 1,
+			Page: pagekey.Of("web", "POST", "www.example.com:8080", "/a%7eb?x=2"),
 		}
 		o := *l.outcome()
 		if o.Member == nil || o.Member.Name != "www1" {

@@ -24,9 +24,8 @@ type ReleaseSample struct {
 	Member *node.Member
 	Sender node.ID   // the agent that chose the member
 	Start  time.Time // of the attempt
-	// Page is equal for requests with the same farm, method and path, apart from path segments that
-	// contain digits.
-	Page uint64
+	Page   uint64    // its key on any site; see package pagekey
+	Target string    // as received; it must not be retained
 	// FailedAt is when an earlier request for the page last failed, and FailingSince is since when
 	// none has succeeded. Either may be zero.
 	FailedAt, FailingSince time.Time
@@ -101,7 +100,7 @@ func (at *attempt) reportTo(o ReleaseObserver, result node.Result, report releas
 	e := x.endpoint()
 	s := ReleaseSample{
 		Sample: at.sample(result), Member: at.member, Sender: x.h.cfg.Self, Start: at.start, Page: x.endpointKey(),
-		FailedAt: x.timeOfMark(e.failedAt.Load()), FailingSince: x.timeOfMark(e.failingSince.Load()),
+		Target: x.outcome.Target, FailedAt: x.timeOfMark(e.failedAt.Load()), FailingSince: x.timeOfMark(e.failingSince.Load()),
 		Succeeds: e.meanDuration.Load() != 0 && e.rejections.Load() <= 1,
 	}
 	e.describeFailure(x.uptime(), &s.Sample)

@@ -85,7 +85,7 @@ func TestQueueExcusesOnlyRequestsThatMayBeInIt(t *testing.T) {
 	} {
 		inLab(t, func(t *testing.T, l *lab) {
 			l.serve(localOriginAddr, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-				if r.URL.RawQuery == "hang" {
+				if r.URL.RawQuery == "hang=1" {
 					time.Sleep(tc.takes)
 				}
 			}))
@@ -107,9 +107,9 @@ func TestQueueExcusesOnlyRequestsThatMayBeInIt(t *testing.T) {
 				return calm
 			}
 			front.SetReleaseObserver(hangs)
-			l.sendTo(frontAddr, clientAddr, rawRequest("GET", "/"))
+			l.sendTo(frontAddr, clientAddr, rawRequest("GET", "/?hang=0"))
 			time.Sleep(time.Until(sendAt))
-			l.sendTo(frontAddr, clientAddr, rawRequest("GET", "/?hang"))
+			l.sendTo(frontAddr, clientAddr, rawRequest("GET", "/?hang=1"))
 			if slow, failed := hangs.slow.Load(), hangs.failed.Load(); slow != 1 || failed != tc.wantFailed {
 				t.Errorf("%s: %d slow and %d failed, want 1 and %d", name, slow, failed, tc.wantFailed)
 			}

@@ -34,8 +34,8 @@
 //
 // # The queue in an overload
 //
-// A request passes the queue only if it takes no turn from a lighter user of the server. A URL with
-// a query counts as another path than one without, so /?s=word is not the home page.
+// A request passes the queue only if it takes no turn from a lighter user of the server. A path is a
+// page, as package pagekey defines it, so /?s=word is not the home page.
 //
 // Each queued request belongs to its network, to its kind and, if its address has not yet behaved
 // like a visitor, to the strangers. A kind has one host, method, type of request, use of

@@ -1,8 +1,7 @@
 // Package trial judges a host's new release by real requests.
 //
 // While any member of a farm is being deployed or has a bad release, each agent's [Observer] counts
-// the results of the requests that it balances, page by page. A page is a site, a method and a
-// path, in which segments with digits count as equal.
+// the results of the requests that it balances, page by page; see package pagekey.
 //
 // When a host returns to service, it announces a trial. It collects the observers' [Report]s over
 // the channel, and its [Judge] turns these into a verdict. Requests are balanced as usual, except

@@ -35,7 +35,7 @@ func TestObserverSeparatesTheReleases(t *testing.T) {
 		o, sender := new(Observer), node.ID{9}
 		record := func(m *node.Member, result node.Result, start time.Time) {
 			s := proxy.ReleaseSample{Member: m, Sender: sender, Start: start, Page: 1}
-			s.Result, s.Method, s.Path = result, "GET", "/reset/t0ken/form"
+			s.Result, s.Method, s.Target = result, "GET", "/reset/t0ken/form"
 			o.Record(s)
 		}
 		f, _ := observe(o, waiting, idle)

@@ -6,8 +6,8 @@ import (
 	"time"
 	"unicode"
 
-	"backhand/agent/internal/health/pages"
 	"backhand/gossip/node"
+	"backhand/gossip/pagekey"
 	"backhand/gossip/text/human"
 	"backhand/proxy"
 )
@@ -76,7 +76,7 @@ func (t *tallies) find(s *proxy.ReleaseSample) (pageID, *tally) {
 	if p := t.pages[id]; p != nil || len(t.pages) >= 2*maxPages {
 		return id, p
 	}
-	p := &tally{Key: id.key, Site: site, Class: s.Class, Farm: s.Member.Farm, Label: pages.Describe(s.Method, s.Path)}
+	p := &tally{Key: id.key, Site: site, Class: s.Class, Farm: s.Member.Farm, Label: pagekey.Describe(s.Method, s.Target)}
 	if len(t.sites) > 1 {
 		p.Label += human.Printable(" of " + s.Host[:min(len(s.Host), node.MaxName)])
 	}

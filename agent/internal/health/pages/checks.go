@@ -11,6 +11,7 @@ import (
 
 	"backhand/agent/internal/health"
 	"backhand/gossip/finding"
+	"backhand/gossip/pagekey"
 )
 
 // The pauses between two rounds of checks.
@@ -189,7 +190,7 @@ func (c *Component) addResults(f *farm, round *round) {
 			continue
 		}
 		if r.Meaning == health.Works { // so a client's error or refusal for it is news
-			c.markServed(f, pageKey(f.key, http.MethodGet, r.Host, r.Target))
+			c.markServed(f, key(pagekey.Of(f.name, http.MethodGet, r.Host, r.Target).OnSite))
 			c.markServed(f, checkKey(r.Page))
 		}
 		isLater := c.wasServedInProblem(f, checkKey(r.Page))

@@ -71,7 +71,7 @@ type Component struct {
 
 // farm is the state of one farm. Component.mu guards what is not atomic.
 type farm struct {
-	key          key
+	name         string
 	successes    atomic.Uint32 // since the last tick
 	hopSuccesses atomic.Uint32 // likewise, but only if the agent refuses clients
 	hasPages     atomic.Bool   // it serves more than files
@@ -160,13 +160,13 @@ func (c *Component) findFarm(name string) *farm {
 	defer c.mu.Unlock()
 	all := *c.farms.Load()
 	if all[name] == nil && len(all) < maxFarms {
-		f := &farm{key: newKey(name), ownPages: newCounters(name, true, ""), otherPages: newCounters(name, false, "")}
+		f := &farm{name: strings.Clone(name), ownPages: newCounters(name, true, ""), otherPages: newCounters(name, false, "")}
 		f.sites.Store(new(farmSites))
 		f.staticPages.Store(&map[string]*counters{})
 		f.Failing, f.Past = map[key]failure{}, map[key]health.Past{}
 		f.results, f.passed, f.peers = map[key]health.PageResult{}, map[key]bool{}, map[node.ID]report{}
 		all = maps.Clone(all)
-		all[strings.Clone(name)] = f
+		all[f.name] = f
 		c.farms.Store(&all)
 	}
 	return all[name]

@@ -7,7 +7,6 @@
 //
 //	component.go the lifecycle, and the saved state
 //	evidence.go  what a client's request shows
-//	page.go      which requests are for the same page
 //	marks.go     the memory of pages and clients
 //	record.go    when a problem begins and ends
 //	refusals.go  when refused visitors are a problem

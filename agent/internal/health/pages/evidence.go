@@ -12,6 +12,7 @@ import (
 
 	"backhand/agent/internal/health"
 	"backhand/gossip/node"
+	"backhand/gossip/pagekey"
 	"backhand/proxy"
 )
 
@@ -45,7 +46,7 @@ func (c *Component) Record(o *proxy.Outcome) {
 	if o.IsFile && f.hasPages.Load() {
 		return
 	}
-	page, status := pageKey(f.key, o.Method, o.Host, o.Target), cmp.Or(o.ReplacedStatus, o.Status)
+	page, status := key(o.Page.OnSite), cmp.Or(o.ReplacedStatus, o.Status)
 	switch {
 	case IsSuccess(o):
 		c.recordSuccess(f, page, o)
@@ -80,7 +81,7 @@ func (c *Component) recordRefusal(f *farm, page key, o *proxy.Outcome) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	f.addRefusal(urlKey(page, o.Target), o.Status, o.HasCredentials, o.IsPageLoad || c.clients.get(clientKey(o))&wasServed != 0)
+	f.addRefusal(urlKey(o), o.Status, o.HasCredentials, o.IsPageLoad || c.clients.get(clientKey(o))&wasServed != 0)
 }
 
 // IsSuccess reports whether the client got what it asked for. A form is answered with a redirect,
@@ -105,6 +106,9 @@ func isFailure(o *proxy.Outcome, status int) bool {
 	}
 	return o.Abandoned || status >= http.StatusInternalServerError
 }
+
+// urlKey tells the URLs of a page apart.
+func urlKey(o *proxy.Outcome) key { return key(o.Page.URL(o.Target)) }
 
 var clientSeed = maphash.MakeSeed()
 
@@ -135,7 +139,7 @@ func (c *Component) recordSuccess(f *farm, page key, o *proxy.Outcome) {
 	if f.failedInRow.Load() > 0 && f.failedInRow.Swap(0) >= minFailures {
 		f.hasRecovered.Store(true)
 	}
-	url := urlKey(page, o.Target)
+	url := urlKey(o)
 	if c.urls.get(url) != wasServed {
 		c.urls.set(url, wasServed)
 		c.pages.set(newKey(hostName(o.Host)), wasServed)
@@ -223,7 +227,7 @@ func (c *Component) recordFailure(f *farm, page key, o *proxy.Outcome, status in
 		return
 	}
 	r := failure{
-		Site: c.siteOf(o.Host), Page: f.Failing[page].Page, URL: urlKey(page, o.Target), Reason: reason,
+		Site: c.siteOf(o.Host), Page: f.Failing[page].Page, URL: urlKey(o), Reason: reason,
 		Since: o.Start, At: time.Now(), isPassing: slices.Contains(passingReasons, reason), IsLater: c.wasServedInProblem(f, page),
 		IsPersonal: o.HasCredentials,
 	}
@@ -239,7 +243,7 @@ func (c *Component) recordFailure(f *farm, page key, o *proxy.Outcome, status in
 	// The agent's own request shows better what new clients get.
 	isEvidence := usedToWork && !(isNewClient && f.isCheckedPage(r.Site, o.Target))
 	if r.Page == "" && (isLostVisit || isEvidence) {
-		r.Page = Describe(o.Method, o.Target)
+		r.Page = pagekey.Describe(o.Method, o.Target)
 	}
 	if isLostVisit {
 		f.lostVisits++

@@ -3,7 +3,14 @@ package pages
 import (
 	"encoding/binary"
 	"sync/atomic"
+
+	"backhand/gossip/pagekey"
 )
+
+// key identifies a page, a URL or a client. Those of pages are saved and sent to other agents.
+type key uint64
+
+func newKey(words ...string) key { return key(pagekey.Hash(words...)) }
 
 // mark is a set of facts about a page or a client.
 type mark uint32

@@ -12,32 +12,10 @@ import (
 
 	"backhand/agent/internal/health"
 	"backhand/gossip"
+	"backhand/gossip/pagekey"
 	"backhand/proxy"
 	"backhand/status"
 )
-
-func TestWhichRequestsAreForOnePage(t *testing.T) {
-	for _, tc := range []struct {
-		a, b string
-		want bool
-	}{
-		{"/items/7", "/items/3f2a", true},
-		{"/?p=1&utm=a", "/?p=22", true},
-		{"/top-10", "/c99.php", false},
-		{"/", "/?id=1", false},
-		{"/index.php?route=cart", "/index.php?route=home", false},
-	} {
-		if got := pageKey(1, "GET", "a", tc.a) == pageKey(1, "GET", "a", tc.b); got != tc.want {
-			t.Errorf("%s and %s are one page: %v", tc.a, tc.b, got)
-		}
-	}
-}
-
-func TestMessagesGetNoTokens(t *testing.T) {
-	if got := Describe("GET", "http://user:secret@a.test/reset/a1b2/?key=secret"); got != "GET /reset/*/" {
-		t.Errorf("got %q", got)
-	}
-}
 
 func newComponent() *Component {
 	c := &Component{opt: Options{Origins: new(health.Origins)}}
@@ -45,10 +23,16 @@ func newComponent() *Component {
 	return c
 }
 
+// withPage completes an outcome as the proxy does.
+func withPage(o *proxy.Outcome) *proxy.Outcome {
+	o.Page = pagekey.Of(o.Farm, o.Method, o.Host, o.Target)
+	return o
+}
+
 func TestSuccessAllocatesNothing(t *testing.T) {
 	c := newComponent()
 	o := &proxy.Outcome{Farm: "web", Method: "GET", Host: "a.test", Target: "/a", Status: 200, Client: netip.IPv6Loopback()}
-	if n := testing.AllocsPerRun(10, func() { c.Record(o) }); n > 0 {
+	if n := testing.AllocsPerRun(10, func() { c.Record(withPage(o)) }); n > 0 {
 		t.Errorf("%v allocations", n)
 	}
 }
@@ -57,7 +41,7 @@ func TestFailingPagesAreBounded(t *testing.T) {
 	c := newComponent()
 	for _, code := range []int{200, 500} {
 		for i := range 10 * maxFailingPages {
-			c.Record(&proxy.Outcome{Farm: "web", Method: "GET", Target: "/" + strings.Repeat("a", i), Status: code, Start: time.Now()})
+			c.Record(withPage(&proxy.Outcome{Farm: "web", Method: "GET", Target: "/" + strings.Repeat("a", i), Status: code, Start: time.Now()}))
 		}
 	}
 	if f := c.findFarm("web"); len(f.Failing) != maxFailingPages || f.judge(time.Now(), false, 0) == nil {
@@ -181,7 +165,7 @@ func TestLongestReportFitsANote(t *testing.T) {
 	theirs, ours := time.Now().Add(time.Hour), time.Now()
 	keys := slices.Repeat([]key{math.MaxUint64}, maxAwaited)
 	note := report{Farm: strings.Repeat("f", 32), Now: theirs, Awaited: keys, Served: keys, Problem: &status.PageProblem{
-		Sites: slices.Repeat([]string{strings.Repeat("a", 253)}, maxNamedSites), Page: strings.Repeat("<", maxLabelBytes),
+		Sites: slices.Repeat([]string{strings.Repeat("a", 253)}, maxNamedSites), Page: strings.Repeat("<", pagekey.MaxDescription),
 		Since: theirs.Add(-time.Minute), ServedAt: theirs,
 	}}.marshal()
 	r, err := parseNote(note, ours)
@@ -203,12 +187,12 @@ func FuzzParseNote(f *testing.F) {
 func FuzzKnownPagesSurviveARestart(f *testing.F) {
 	f.Add([]byte("damaged"), "/a/1?b=c")
 	f.Fuzz(func(t *testing.T, file []byte, target string) {
-		before, after, k := new(markTable), new(markTable), pageKey(1, "GET", "a", target)
+		before, after, k := new(markTable), new(markTable), key(pagekey.Of("web", "GET", "a", target).OnSite)
 		before.unmarshal(file)
 		before.set(k, wasServed|hasFailed)
 		after.unmarshal(before.marshal())
 		if got := after.get(k); got != wasServed {
-			t.Errorf("%s has the marks %d", Describe("GET", target), got)
+			t.Errorf("%s has the marks %d", pagekey.Describe("GET", target), got)
 		}
 	})
 }

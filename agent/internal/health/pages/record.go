@@ -39,7 +39,7 @@ type pageKind uint8
 
 const (
 	checkedPage pageKind = iota + 1 // the agent's own for one URL
-	clientPage                      // those with one pageKey
+	clientPage                      // those with one pagekey.Key
 	anyPage                         // all of a site, because on many sites no page is requested often
 )
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/gossip/pagekey"
 	"backhand/proxy"
 	"backhand/status"
 )
@@ -85,8 +86,8 @@ func (c *Component) recordDirectVisit(o *proxy.Outcome) {
 	if !c.refusesClients.Load() || o.IsFile || (!isVisitor && !hasName(o)) {
 		return
 	}
-	for _, f := range *c.farms.Load() {
-		if c.pages.get(pageKey(f.key, o.Method, o.Host, o.Target))&wasServed != 0 {
+	for name, f := range *c.farms.Load() {
+		if c.pages.get(key(pagekey.Of(name, o.Method, o.Host, o.Target).OnSite))&wasServed != 0 {
 			c.addRefusedVisit(f, o, isVisitor)
 		}
 	}
@@ -106,7 +107,7 @@ func hasName(o *proxy.Outcome) bool {
 
 func (c *Component) addRefusedVisit(f *farm, o *proxy.Outcome, isVisitor bool) {
 	client, now := node.ClientKey(o.Client), time.Now()
-	isRepeated := c.limited.addFailure(f.key^key(node.Mix(client^uint64(now.Truncate(limitedInterval).UnixNano())))) != 0
+	isRepeated := c.limited.addFailure(newKey(f.name)^key(node.Mix(client^uint64(now.Truncate(limitedInterval).UnixNano())))) != 0
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	l := &f.refused
@@ -115,7 +116,7 @@ func (c *Component) addRefusedVisit(f *farm, o *proxy.Outcome, isVisitor bool) {
 		return
 	}
 	l.visits++
-	l.last = failure{Site: c.siteOf(o.Host), Page: Describe(o.Method, o.Target), Reason: cmp.Or(o.Reason, strconv.Itoa(o.Status)), At: now}
+	l.last = failure{Site: c.siteOf(o.Host), Page: pagekey.Describe(o.Method, o.Target), Reason: cmp.Or(o.Reason, strconv.Itoa(o.Status)), At: now}
 	l.since = cmp.Or(l.since, now)
 	if isVisitor && len(l.visitors) < minRefusedVisitors && !slices.Contains(l.visitors, client) {
 		l.visitors = append(l.visitors, client)

@@ -40,7 +40,7 @@ func (s *refusingSite) send(n int, o proxy.Outcome) (p *status.PageProblem) {
 	for range n {
 		s.sent++
 		o.Client, o.Start = netip.AddrFrom4([4]byte{20, 0, byte(s.sent >> 8), byte(s.sent)}), time.Now()
-		s.Record(&o)
+		s.Record(withPage(&o))
 		time.Sleep(tickInterval)
 		s.farm.advance(time.Now(), s.farm.successes.Swap(0), s.farm.hopSuccesses.Swap(0))
 		p = s.farm.judge(time.Now(), false, 0)

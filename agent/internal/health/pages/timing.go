@@ -2,6 +2,7 @@ package pages
 
 import (
 	"backhand/gossip/node"
+	"backhand/gossip/pagekey"
 	"backhand/proxy"
 )
 
@@ -37,7 +38,7 @@ func (c *Component) timePage(f *farm, page, client key, o *proxy.Outcome) timing
 	t, now := timing{speed: uncompared, level: node.LevelOf(o.ServerTime), usual: u.level}, uint32(o.Start.Unix())
 	learns, entry := !f.isSlow.Load(), page
 	if !isKnown {
-		entry = siblingsKey(f.key, o.Method, o.Host, o.Target)
+		entry = key(pagekey.Parent(o.Farm, o.Method, o.Host, o.Target).OnSite)
 		u, isKnown = c.usual.get(entry)
 		t.usual = u.level
 		if learns {

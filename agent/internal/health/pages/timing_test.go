@@ -10,6 +10,7 @@ import (
 
 	"backhand/agent/internal/health"
 	"backhand/gossip/node"
+	"backhand/gossip/pagekey"
 	"backhand/proxy"
 	"backhand/status"
 )
@@ -30,9 +31,8 @@ func newTimedFarm() *timedFarm {
 // request returns the judgement of a page that follows the last one after a pause.
 func (f *timedFarm) request(pause time.Duration, target string, took time.Duration) speed {
 	f.now, f.clients = f.now.Add(pause), f.clients+1
-	o := &proxy.Outcome{Start: f.now, ServerTime: took, Method: "GET", Host: "example.org", Target: target}
-	web := f.findFarm("web")
-	return f.timePage(web, pageKey(web.key, o.Method, o.Host, target), key(f.clients), o).speed
+	o := withPage(&proxy.Outcome{Start: f.now, ServerTime: took, Farm: "web", Method: "GET", Host: "example.org", Target: target})
+	return f.timePage(f.findFarm("web"), key(o.Page.OnSite), key(f.clients), o).speed
 }
 
 func TestPagesAreComparedWithTheirLike(t *testing.T) {
@@ -122,7 +122,7 @@ func TestCrawlerDisplacesNoUsualTime(t *testing.T) {
 	}
 	var restarted usualTimes
 	restarted.unmarshal(f.usual.marshal())
-	u, ok := restarted.get(pageKey(f.findFarm("web").key, "GET", "example.org", "/shop/cart"))
+	u, ok := restarted.get(key(pagekey.Of("web", "GET", "example.org", "/shop/cart").OnSite))
 	if !ok || u.level != node.LevelOf(100*time.Millisecond) {
 		t.Errorf("the usual time is %v, known: %t", u.level.Duration(), ok)
 	}

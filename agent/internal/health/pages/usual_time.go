@@ -2,11 +2,11 @@ package pages
 
 import (
 	"encoding/binary"
-	"strings"
 	"sync/atomic"
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/gossip/pagekey"
 )
 
 // A page is slow if it takes lateFactor times its usual time, and minDelay more.
@@ -103,6 +103,14 @@ func (t *usualTimes) add(k key, level node.Level, client uint8, now uint32) {
 	}
 }
 
+// UsualTime returns the usual time of a page, or 0 if it has none.
+func (c *Component) UsualTime(page pagekey.Key) time.Duration {
+	if u, isKnown := c.usual.get(key(page.OnSite)); isKnown {
+		return u.level.Duration()
+	}
+	return 0
+}
+
 const savedEntrySize = 2 + 8
 
 func (t *usualTimes) marshal() (b []byte) {
@@ -118,14 +126,4 @@ func (t *usualTimes) unmarshal(b []byte) {
 	for ; len(b) >= savedEntrySize; b = b[savedEntrySize:] {
 		t[binary.BigEndian.Uint16(b)%markSlots].Store(binary.BigEndian.Uint64(b[2:]))
 	}
-}
-
-// siblingsKey is equal for the pages of one directory, or of one query parameter. Most pages of a
-// blog are requested too rarely to have a usual time of their own.
-func siblingsKey(farm key, method, host, target string) key {
-	end := strings.LastIndexByte(strings.TrimSuffix(target, "/"), '/') + 1
-	if query := strings.IndexByte(target, '?'); query >= 0 {
-		end = query + 1 + max(strings.IndexByte(target[query:], '='), 0)
-	}
-	return pageKey(^farm, method, host, target[:end])
 }

@@ -5,7 +5,7 @@
 // its history without asking for them.
 //
 //	names.go     which kind a request belongs to
-//	private.go   what a kind must not show
+//	sites.go     which host names a kind may show
 //	meter.go     the sums of this agent's requests
 //	times.go     the statistics of some times
 //	note.go      the format of the notes

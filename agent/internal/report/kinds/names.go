@@ -7,18 +7,16 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 
-	"backhand/agent/internal/health/pages"
+	"backhand/gossip/pagekey"
 	"backhand/gossip/text/human"
 	"backhand/status/history"
 )
 
-// A kind's name is that of its page, as pages.Describe gives it, and its view or else the name of its
-// first query parameter. From left to right, each part either stays or becomes *, depending on its
-// siblings: the parts in the same place of otherwise similar names.
+// A kind's name is that of its page; see pagekey.Name. From left to right, each part either stays or
+// becomes *, depending on its siblings: the parts in the same place of otherwise similar names.
 const (
 	// A part needs minHits successes to stay. A scanner asks for each URL once or twice. Until then,
 	// its requests have no kind, unless it has many siblings.
@@ -40,10 +38,11 @@ type namer struct {
 	seed     maphash.Seed
 	parts    map[uint64]part
 	siblings map[uint64]*siblings
+	owners   map[uint64]bool // see hideOwner
 }
 
 func newNamer() namer {
-	return namer{maphash.MakeSeed(), map[uint64]part{}, map[uint64]*siblings{}}
+	return namer{maphash.MakeSeed(), map[uint64]part{}, map[uint64]*siblings{}, map[uint64]bool{}}
 }
 
 // part is what is known of one host name, segment or parameter in one place.
@@ -74,15 +73,18 @@ type request struct {
 
 // name returns the kind of a request. Its strings do not refer to those of r.
 func (n *namer) name(r *request) history.Kind {
-	method, path, _ := strings.Cut(pages.Describe(r.method, r.target), " ")
+	method, page := human.Printable(r.method), pagekey.NameOf(r.target)
 	if method == http.MethodHead {
 		method = http.MethodGet
 	}
-	segments := strings.Split(strings.Trim(path, "/"), "/")
+	segments, isDirectory := page.Segments, false
+	if last := len(segments) - 1; last > 0 && segments[last] == "" {
+		segments, isDirectory = segments[:last], true
+	}
 	segments = segments[:min(len(segments), maxDepth)]
-	hidePrivate(segments)
 
 	place := maphash.String(n.seed, r.farm)
+	n.hideOwner(r, page.Owner, segments)
 	kind := history.Kind{Farm: strings.Clone(r.farm), Site: strings.Clone(n.fold(r, &place, r.site, manyBranches))}
 	if kind.Site == wildcard {
 		kind.Site = ""
@@ -98,15 +100,26 @@ func (n *namer) name(r *request) history.Kind {
 		}
 		kind.Name += "/" + n.fold(r, &place, s, many)
 	}
-	if strings.HasSuffix(path, "/") && !strings.HasSuffix(kind.Name, "/") {
+	if isDirectory {
 		kind.Name += "/"
 	}
-	if view := findView(r.target); view != "" {
-		kind.Name += "?" + n.fold(r, &place, view, manyBranches)
-	} else if parameter := FindParameter(r.target); parameter != "" {
-		kind.Name += "?" + n.fold(r, &place, parameter, manyBranches) + "="
+	if name, isName := strings.CutSuffix(page.Parameter, "="); isName {
+		kind.Name += "?" + n.fold(r, &place, name, manyBranches) + "="
+	} else if name != "" {
+		kind.Name += "?" + n.fold(r, &place, name, manyBranches)
 	}
 	return kind
+}
+
+// hideOwner learns the owners of a forge's repositories, and hides their profiles and the home pages
+// of those repositories, which look like any other path.
+func (n *namer) hideOwner(r *request, owner string, segments []string) {
+	if owner != "" && r.isSuccess && len(n.owners) < maxParts {
+		n.owners[pagekey.Hash(r.farm, owner)] = true
+	}
+	if n.owners[pagekey.Hash(r.farm, segments[0])] {
+		copy(segments, []string{wildcard, wildcard})
+	}
 }
 
 // siteOf returns the name in a Host header without "www.", or "" for an address.
@@ -116,41 +129,6 @@ func siteOf(host string) string {
 		return ""
 	}
 	return strings.TrimPrefix(name, "www.")
-}
-
-// viewParameter matches a query parameter by which common applications select one of a few views.
-var viewParameter = regexp.MustCompile(
-	`[?&]((?:action|option|view|task|do|route|module|controller|wc-ajax)=[a-zA-Z_/-]+|title=Special(?::|%3A)[a-zA-Z]+)(?:&|/|$)`)
-
-// findView returns the first such parameter with its value, or "".
-func findView(target string) string {
-	if !strings.Contains(target, "?") {
-		return ""
-	}
-	m := viewParameter.FindStringSubmatch(target)
-	if m == nil {
-		return ""
-	}
-	name, value, _ := strings.Cut(m[1], "=")
-	return name + "=" + human.RedactPath(value)
-}
-
-// FindParameter returns the name of the first query parameter that does not just tell a link's
-// origin. That is * if the name may be secret, and "" without a parameter.
-func FindParameter(target string) string {
-	_, query, _ := strings.Cut(target, "?")
-	for parameter := range strings.SplitSeq(query, "&") {
-		name, _, hasValue := strings.Cut(parameter, "=")
-		switch {
-		case name == "", strings.HasPrefix(name, "utm_"), strings.HasSuffix(name, "clid"):
-		case !hasValue, strings.Contains(name, "/"): // it may be a value
-			return wildcard
-		default:
-			name, _, _ = strings.Cut(name, "%5B") // as in filter[color]
-			return human.RedactPath(name)
-		}
-	}
-	return ""
 }
 
 // fold returns a part of r's name or the wildcard, and advances place beyond it.

@@ -157,6 +157,18 @@ func TestKindShowsItsViewAndNoPrivateName(t *testing.T) {
 	}
 }
 
+func TestOwnerOnAForgeIsHiddenEverywhere(t *testing.T) {
+	s := newSite()
+	for range 8 {
+		for _, target := range []string{"/alice/plans/issues", "/alice/plans", "/alice", "/about"} {
+			s.visit("GET "+target, 100)
+		}
+	}
+	if got := s.takeCosts(); strings.Contains(fmt.Sprint(got), "alice") || got["/*/*"].Pages == 0 || got["/about"].Pages == 0 {
+		t.Errorf("got %v", got)
+	}
+}
+
 func TestOnlyListedSitesHaveAName(t *testing.T) {
 	var l listedSites
 	front := &node.Node{Pages: []node.PageCount{{Name: "shop.example (api)"}, {Name: "www9", IsMember: true}}}

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"backhand/agent/control"
-	"backhand/agent/internal/report/kinds"
 	"backhand/agent/internal/report/redact"
+	"backhand/gossip/pagekey"
 	"backhand/gossip/text/human"
 	"backhand/proxy"
 )
@@ -45,8 +45,8 @@ func describeOpen(r proxy.OpenRequest, now time.Time) control.OpenRequest {
 		Age: now.Sub(r.Start).Seconds(), Method: cleanMethod(r.Method), URL: escape(host + path), Client: r.Client.String(),
 		UserAgent: escape(r.UserAgent), WaitsFor: string(r.WaitsFor),
 	}
-	if parameter := kinds.FindParameter(r.Target); parameter != "" {
-		out.URL += "?" + escape(parameter) + "="
+	if parameter := pagekey.NameOf(r.Target).Parameter; parameter != "" {
+		out.URL += "?" + escape(parameter)
 	}
 	if r.Member != nil {
 		out.Member = cleanURL(r.Member.Name)
