@@ -24,6 +24,8 @@ type bannerSite struct {
 	*simSite
 	mu     sync.Mutex
 	visits []*bannerVisit
+
+	diagnoses map[string]bool // that the banner has had
 }
 
 type bannerVisit struct {
@@ -38,13 +40,15 @@ type outageKind struct {
 	isShared   bool
 	hangs      bool
 	needsPeers bool
+	isSlow     bool // all visitors get their pages
 }
 
 func listOutageKinds() []outageKind {
 	last := func(s *bannerSite) *simHost { return s.members[len(s.members)-1] }
 	shared := func(name string, r release) outageKind {
 		return outageKind{
-			name, func(s *bannerSite) { s.setOutage(r) }, func(s *bannerSite) { s.setOutage("") }, true, r == hangingPages, false,
+			name: name, begin: func(s *bannerSite) { s.setOutage(r) }, end: func(s *bannerSite) { s.setOutage("") },
+			isShared: true, hangs: r == hangingPages || r == hangingChecks, isSlow: r == slowDatabase,
 		}
 	}
 	return []outageKind{
@@ -52,7 +56,7 @@ func listOutageKinds() []outageKind {
 		{name: "one application fails", needsPeers: true, begin: func(s *bannerSite) { last(s).app.set(brokenPages) }, end: func(s *bannerSite) { last(s).app.set(goodRelease) }},
 		{name: "host dies", needsPeers: true, begin: func(s *bannerSite) { last(s).crash() }, end: func(s *bannerSite) { last(s).reboot() }},
 		shared("database stops", brokenPages), shared("checks fail too", deadRelease), shared("database is locked", hangingPages),
-		shared("maintenance", inMaintenance),
+		shared("maintenance", inMaintenance), shared("checks hang too", hangingChecks), shared("database is slow", slowDatabase),
 		{name: "database stops after a crawl", needsPeers: true, isShared: true, end: func(s *bannerSite) { s.setOutage("") }, begin: func(s *bannerSite) {
 			s.crawl(30 * time.Second)
 			s.setOutage(brokenPages)
@@ -67,7 +71,7 @@ func (s *bannerSite) startVisits(rate float64) {
 		client := s.newClientOn(s.network.Boot(netip.AddrFrom4([4]byte{40, n, 0, 1})))
 		client.Timeout, clients = 15*time.Second, append(clients, client)
 	}
-	random, paths := rand.New(rand.NewPCG(1, 2)), []string{"/", "/about", "/shop/a", "/blog/b"}
+	random, paths := rand.New(rand.NewPCG(rand.Uint64(), 0)), []string{"/", "/about", "/shop/a", "/blog/b"}
 	turn, fronts := 0, s.entrances()
 	s.repeat(time.Duration(float64(time.Second)/rate), func() {
 		turn++
@@ -124,6 +128,13 @@ func (s *bannerSite) countVisits(period time.Duration, hangs bool) (good, bad in
 	return good, bad
 }
 
+// hasJustLostVisit reports whether a visit has failed in the last seconds, however early it began.
+func (s *bannerSite) hasJustLostVisit() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.ContainsFunc(s.visits, func(v *bannerVisit) bool { return !v.ok && !v.ended.IsZero() && time.Since(v.ended) < 3*time.Second })
+}
+
 // bannerOf returns the sentences of the banner, and of the other problems that last.
 func bannerOf(v status.View) string {
 	sentences := []string{v.Verdict.Text}
@@ -138,8 +149,9 @@ func bannerOf(v status.View) string {
 var (
 	claimsService = regexp.MustCompile(`[Vv]isitors are served|succeed`)
 	claimsFailure = regexp.MustCompile(`are affected|(is|are) (failing|hanging|waiting|down|slow|unavailable|unreachable|silent|available)|maintenance|unclear`)
-	claimsPart    = regexp.MustCompile(`Only |some work again|unclear|www\d is failing`)
+	claimsPart    = regexp.MustCompile(`Only |some work again|unclear|www\d is (failing|down|slow)`)
 	claimsAll     = regexp.MustCompile(`(All|Most) (requests|hosts)|(example|web) is down`)
+	claimsErrors  = regexp.MustCompile(`(is|are) (failing|down)`)
 	claimsLoad    = regexp.MustCompile(`overload|add (a )?server|is near capacity`)
 )
 
@@ -151,11 +163,13 @@ func (s *bannerSite) findFalseClaim(banner string, kind outageKind, isOn bool) s
 		wrong = append(wrong, claimsService)
 	}
 	switch isShared := kind.isShared || len(s.members) == 1; {
-	case !isOn && bad == 0:
+	case !isOn && bad == 0 && !s.hasJustLostVisit():
 		wrong = append(wrong, claimsFailure)
 		if kind.name == "web server stops" {
 			wrong = append(wrong, claimsPart)
 		}
+	case isOn && kind.isSlow && !s.hasJustLostVisit():
+		wrong = append(wrong, claimsPart, claimsErrors)
 	case isOn && isShared && len(s.members) > 1:
 		wrong = append(wrong, claimsPart)
 	case isOn && !isShared:
@@ -178,6 +192,7 @@ func TestBannerIsTrue(t *testing.T) {
 	for name, layout := range map[string]siteLayout{
 		"fronts":    {fronts: 2, members: 3, check: true},
 		"identical": {identical: true, members: 3, check: true},
+		"as set up": {fronts: 2, members: 3, check: true, checkTimeout: 10 * time.Second},
 		"no check":  {fronts: 1, members: 2},
 		"single":    {identical: true, members: 1, check: true},
 	} {
@@ -189,17 +204,27 @@ func TestBannerIsTrue(t *testing.T) {
 				t.Run(fmt.Sprint(name, "/", kind.name, "/", rate), func(t *testing.T) {
 					t.Parallel()
 					simulate(t, 1, func(c *simCluster) {
-						s := &bannerSite{simSite: c.startSite(layout)}
+						s := &bannerSite{simSite: c.startSite(layout), diagnoses: map[string]bool{}}
 						for _, h := range s.members {
+							if layout.checkTimeout > 0 {
+								h.settings += "check_interval = '30s'\n"
+							}
 							h.reload(h.settings + quietPages)
 						}
 						s.startVisits(rate)
 						time.Sleep(50*time.Second + rand.N(time.Second))
+						if kind.isSlow { // the usual rate of requests must no longer include the start
+							time.Sleep(time.Minute)
+						}
 						kind.begin(s)
-						s.watchBanner(kind, true, 30)
+						faultAt := time.Now()
+						s.watchBanner(kind, true, 30+rand.N(30))
 						kind.end(s)
 						repairedAt := time.Now()
 						s.watchBanner(kind, false, 45)
+						if kind.isShared {
+							s.wantOneEntry(faultAt)
+						}
 						for _, e := range s.fronts[0].agent.View().Events {
 							if e.State == string(status.Failing) && e.At.After(repairedAt) {
 								s.errorf("a repaired host has the event %+v", e)
@@ -212,17 +237,36 @@ func TestBannerIsTrue(t *testing.T) {
 	}
 }
 
+// wantOneEntry checks that the history tells a fault of all hosts once, and as the banner has.
+func (s *bannerSite) wantOneEntry(faultAt time.Time) {
+	t, err := s.fronts[0].client().History(s.ctx, status.TimelineQuery{Since: faultAt})
+	s.must(err)
+	all := slices.DeleteFunc(t.Entries, func(e status.Entry) bool {
+		return (!e.IsTrouble() && e.Kind != status.EntryHost) || (!e.Until.IsZero() && e.Until.Before(faultAt.Add(10*time.Second)))
+	})
+	if len(all) != 1 || !all[0].IsTrouble() || !s.diagnoses[all[0].Diagnosis] {
+		s.errorf("the banner had the diagnoses %v, and the history has %+v", s.diagnoses, all)
+	}
+}
+
 func (s *bannerSite) watchBanner(kind outageKind, isOn bool, seconds int) {
-	last := ""
+	last, grace := "", 3
+	if kind.isSlow { // until its quickest pages have arrived, it looks like a hang
+		grace += 4
+	}
 	for second := 1; second <= seconds; second++ {
 		time.Sleep(time.Second)
-		banner := bannerOf(s.fronts[0].agent.View())
+		view := s.fronts[0].agent.View()
+		for _, c := range view.Verdict.Causes {
+			s.diagnoses[c.Diagnosis] = c.Diagnosis != ""
+		}
+		banner := bannerOf(view)
 		claim := s.findFalseClaim(banner, kind, isOn)
 		if banner != last {
 			s.logf("the banner: %s", banner)
 		}
 		last = banner
-		if second > 3 && claim != "" {
+		if second > grace && claim != "" {
 			good, bad := s.countVisits(3*time.Second, kind.hangs)
 			s.errorf("fault %v for %d s, %d good and %d bad visits: %q is false in: %s", isOn, second, good, bad, claim, banner)
 		}

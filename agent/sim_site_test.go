@@ -41,6 +41,9 @@ const (
 	stallingRelease release = "stalling"     // pages hang after their first part
 	installing      release = "installing"   // like deadRelease, during a deployment
 
+	hangingChecks release = "hanging-checks" // all requests hang until the release changes
+	slowDatabase  release = "slow-database"  // all requests take 3 to 13 s until then
+
 	// The health page of these works.
 	refusingRelease release = "refusing"      // responds with 400
 	loopingRelease  release = "looping"       // redirects each URL to itself
@@ -204,8 +207,11 @@ func (a *simApp) serveRelease(w http.ResponseWriter, r *http.Request) {
 		release == slowCheck && r.URL.Path == "/health":
 		pace.Sleep(r.Context(), time.Minute)
 		w.WriteHeader(http.StatusGatewayTimeout)
-	case release == hangingPages && isPage:
-		for a.current() == hangingPages && pace.Sleep(r.Context(), time.Second) {
+	case release == hangingPages && isPage, release == hangingChecks:
+		for a.current() == release && pace.Sleep(r.Context(), time.Second) {
+		}
+	case release == slowDatabase:
+		for n := []int{3, 4, 8, 13}[rand.N(4)]; n > 0 && a.current() == release && pace.Sleep(r.Context(), time.Second); n-- {
 		}
 	case release == inMaintenance && isPage:
 		w.WriteHeader(http.StatusServiceUnavailable)

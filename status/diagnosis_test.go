@@ -19,7 +19,7 @@ func TestAdviceForOneHost(t *testing.T) {
 		"the application's log on www2":   memberIn("www2", faultUnreachable, &node.Node{AnnounceOnly: true}),
 		"disk of www2 is full: free disk": memberIn("www2", 0, &node.Node{DiskFull: true}),
 	} {
-		if d := diagnoseHosts([]*memberStatus{m}); !strings.Contains(d.explanation+": "+d.remedy, want) {
+		if d := diagnoseHosts([]*memberStatus{m}, symptomFailing); !strings.Contains(d.explanation+": "+d.remedy, want) {
 			t.Errorf("got %+v, want %q", d, want)
 		}
 	}
@@ -28,7 +28,7 @@ func TestAdviceForOneHost(t *testing.T) {
 func TestDiagnosisNamesOnlyTheHostsWithTheNewVersion(t *testing.T) {
 	now := time.Now()
 	rolledBack := Release{Member: "www3", Began: now.Add(-time.Minute)}
-	d := diagnoseRelease([]Release{{Member: "www2", Version: "v2", Previous: "v1", Began: now}, rolledBack}, false)
+	d := diagnoseRelease([]Release{{Member: "www2", Version: "v2", Previous: "v1", Began: now}, rolledBack}, symptomFailing, false)
 	if want := "This began with the deployment of v2 on www2"; d.explanation != want || !strings.HasSuffix(d.remedy, "v1") {
 		t.Errorf("got %+v, want %q", d, want)
 	}

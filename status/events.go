@@ -25,6 +25,8 @@ type Event struct {
 	State string `json:"state"`
 	Why   string `json:"why,omitempty"`
 	Who   string `json:"who,omitempty"` // the operator, if any: "root@www1"
+	// Diagnosis is that of the banner during most of an outage or a slow spell; see [Cause].
+	Diagnosis string `json:"diagnosis,omitempty"`
 	// EndUnknown is set if the agent stopped during the event. Until is then the last time at which
 	// the event is known to have been ongoing.
 	EndUnknown bool `json:"end_unknown,omitempty"`
@@ -51,7 +53,7 @@ func (l *eventLog) add(e Event) *Event {
 }
 
 func (l *eventLog) insert(e Event) *Event {
-	for _, s := range []*string{&e.Member, &e.Farm, &e.State, &e.Why, &e.Who} {
+	for _, s := range []*string{&e.Member, &e.Farm, &e.State, &e.Why, &e.Who, &e.Diagnosis} {
 		*s = cleanEventText(*s)
 	}
 	l.lastID = e.ID
@@ -91,6 +93,14 @@ func (l *eventLog) begin(e Event, now time.Time) *Event {
 		}
 	}
 	return l.add(e)
+}
+
+// explain changes the reason and the diagnosis of an event.
+func (l *eventLog) explain(e *Event, why, diagnosis string) {
+	if why = cleanEventText(why); why != e.Why || diagnosis != e.Diagnosis {
+		e.Why, e.Diagnosis = why, diagnosis
+		l.publish(e)
+	}
 }
 
 // setEnd ends an event, or reopens it if until is zero.
@@ -278,6 +288,21 @@ func (h *History) openIncident(members []*memberStatus, cs *clusterStatus) {
 	}
 }
 
+// outageEvent is the event of a cause.
+type outageEvent struct {
+	*Event
+	what    string // of the cause when it began
+	leading leadingDiagnosis
+}
+
+// describe returns the reason for an event that has a diagnosis.
+func (e *outageEvent) describe() string {
+	if hosts := e.leading.hosts; len(hosts) > 0 && e.leading.code == diagnosisHost {
+		return human.List(hosts, MaxNamedMembers) + ": " + e.what
+	}
+	return e.Farm + ": " + e.what + e.leading.account
+}
+
 // recordOutages keeps an event open for each farm while its clients fail, and during maintenance.
 // Errors that stop and return are a new event. A short dip below the critical ratio is not, so that
 // a ratio near the threshold does not create an event every other second.
@@ -295,15 +320,19 @@ func (h *History) recordOutages(cs *clusterStatus) {
 			if len(c.Members) > 0 || c.kind == causeFailedRequests {
 				e.Why = c.SubjectText() + ": " + c.What
 			}
-			h.outages[c.causeKey] = h.events.begin(e, now)
+			h.outages[c.causeKey] = &outageEvent{Event: h.events.begin(e, now), what: c.What}
+		}
+		if e, f := h.outages[c.causeKey], cs.farmOf(c); e != nil && f != nil && f.diagnosis.isKnown() {
+			e.leading.vote(f.diagnosis, sampleInterval.Seconds())
+			h.events.explain(e.Event, e.describe(), e.leading.code)
 		}
 	}
 	for key, e := range h.outages {
 		if isOutage[key] {
-			h.events.setEnd(e, time.Time{})
+			h.events.setEnd(e.Event, time.Time{})
 			continue
 		}
-		h.events.setEnd(e, cmp.Or(e.Until, now))
+		h.events.setEnd(e.Event, cmp.Or(e.Until, now))
 		if _, isDip := isOutage[key]; !isDip || now.Sub(e.Until) >= eventReopenWindow {
 			delete(h.outages, key)
 		}

@@ -82,8 +82,8 @@ func (h *History) recordFarms(cs *clusterStatus, elapsed time.Duration) {
 		p.recordOnset(cs, f)
 		p.recordSpare(f, cs.now)
 		p.recordQueue(cs, f)
-		d := cs.diagnoseNow(f)
-		if d.code != "" && d.code != diagnosisUnclear {
+		d := cs.collectFailureEvidence(f).diagnose()
+		if d.isKnown() {
 			p.diagnosedAt = cs.now
 		}
 		if d.code == diagnosisShared || d.code == diagnosisMaintenance {

@@ -181,7 +181,7 @@ func (cs *clusterStatus) describeOutage(o *outage) {
 	for _, c := range o.causes {
 		c.Headline = headline
 		if c.Diagnosis == diagnosisShared && len(o.farms) > 1 {
-			d := diagnoseShared("these sites", hosts, "failing")
+			d := diagnoseShared("these sites", hosts, symptomFailing)
 			c.Explanation, c.Remedy = d.explanation, d.remedy
 		}
 	}

@@ -33,7 +33,8 @@ type History struct {
 	src            Source
 	requestMetrics *requestMetrics
 	store          *history.Store
-	slowFarms      atomic.Pointer[[]string] // see IsSlow
+	slowFarms      atomic.Pointer[[]string]                 // see IsSlow
+	patience       atomic.Pointer[map[string]time.Duration] // see SharedPatience
 
 	mu            sync.Mutex
 	events        eventLog
@@ -54,7 +55,7 @@ type History struct {
 	newCosts      history.Costs   // see AddCosts
 
 	causes      []trackedCause
-	outages     map[causeKey]*Event // open events of causes
+	outages     map[causeKey]*outageEvent // open events of causes
 	level       finding.Level
 	levelSince  time.Time
 	lastErrorAt time.Time
@@ -210,7 +211,7 @@ func (h *History) recordSample(s *node.Snapshot, info *Info, now time.Time) {
 	defer h.mu.Unlock()
 	if h.firstSampleAt.IsZero() {
 		h.firstSampleAt, h.lastSampleAt = now, now.Add(-sampleInterval)
-		h.members, h.outages = map[memberKey]*memberHistory{}, map[causeKey]*Event{}
+		h.members, h.outages = map[memberKey]*memberHistory{}, map[causeKey]*outageEvent{}
 		h.hosts, h.denied = map[node.ID]*hostHistory{}, map[string]*counterRate{}
 	}
 	elapsed := now.Sub(h.lastSampleAt)

@@ -160,7 +160,7 @@ func (m *memberStatus) hasOnlyOldEvidence(now time.Time, w memberLoad) bool {
 	if f := m.farmStatus; f.history != nil {
 		// The members report the recovery of their pages at different times.
 		age, hasEnded := now.Sub(f.history.sharedAt), f.pages == nil && f.failureRate() == 0
-		if (age <= rateWindow && hasEnded) || (age <= checkDelay && h.FailsAlone) {
+		if (age <= rateWindow && hasEnded) || (age <= checkDelay && (h.FailsAlone || h.Has(node.FaultHangs))) {
 			return true
 		}
 	}

@@ -52,11 +52,10 @@ func (p *farmHistory) recordQueue(cs *clusterStatus, f *farmStatus) {
 	q.highestRate = rate
 	why := "requests to " + f.label() + " rose " + describeRise(q.usualRate, rate) + ", and some waited in a queue"
 	if q.event == nil {
-		q.event = events.begin(Event{At: q.since, Farm: human.Printable(f.name), State: eventStateOverload, Why: why}, cs.now)
+		q.event = events.begin(Event{At: q.since, Farm: human.Printable(f.name), State: eventStateOverload, Why: why, Diagnosis: diagnosisOverload}, cs.now)
 		return
 	}
-	q.event.Why = cleanEventText(why)
-	events.publish(q.event)
+	events.explain(q.event, why, diagnosisOverload)
 }
 
 // end ends the event, if there is one.

@@ -71,9 +71,11 @@ func (h *History) ResumeSpells(all []SavedSpell, now time.Time) {
 		}
 		p.minority = slow // until a slow source resets it
 		p.minority.usual = saved.Usual
-		d := diagnosis{human.Printable(saved.Diagnosis), human.Printable(saved.Explanation), human.Printable(saved.Remedy)}
+		d := diagnosis{
+			human.Printable(saved.Diagnosis), human.Printable(saved.Explanation), human.Printable(saved.Remedy), saved.Account, sanitizeAll(saved.Hosts),
+		}
 		p.spell = &slowSpell{since: saved.Since, until: saved.Until, isUrgent: saved.IsUrgent, evidence: slowEvidence{
-			isFinal: true, leading: slowDiagnosis{d, saved.Account, sanitizeAll(saved.Hosts)},
+			isFinal: true, leading: leadingDiagnosis{diagnosis: d},
 		}}
 		h.speeds[saved.Farm] = p
 	}

@@ -77,11 +77,12 @@ func (h *History) recordSpeeds(cs *clusterStatus, pages map[node.PageSource]node
 		}
 	}
 	var slowFarms []string
+	patience := map[string]time.Duration{}
 	for name, p := range h.speeds {
 		f := cs.findFarm(name)
 		p.fade(elapsed)
 		p.updateSpell(cs, f, elapsed)
-		f.spell = p.spell
+		f.spell, patience[name] = p.spell, p.findPatience(f, cs.now)
 		if p.spell != nil && cs.now.Sub(p.spell.since) < maxSpellTime {
 			slowFarms = append(slowFarms, name)
 		}
@@ -90,6 +91,7 @@ func (h *History) recordSpeeds(cs *clusterStatus, pages map[node.PageSource]node
 		}
 	}
 	h.slowFarms.Store(&slowFarms)
+	h.patience.Store(&patience)
 }
 
 // findFarm returns the named farm, or an empty one if nothing else is known of it now.
@@ -210,20 +212,17 @@ func (p *farmSpeed) updateSpell(cs *clusterStatus, f *farmStatus, elapsed time.D
 	s.isUrgent = s.isUrgent || (isFelt && s.until.Sub(s.since) >= urgentSpellTime)
 
 	if s.event == nil {
-		e := Event{At: s.since, Farm: human.Printable(f.name), State: EventStateSlow, Why: s.describe(f)}
+		e := Event{At: s.since, Farm: human.Printable(f.name), State: EventStateSlow, Why: s.describe(f), Diagnosis: s.evidence.leading.code}
 		s.event, s.updatedAt = events.begin(e, cs.now), cs.now
 	}
-	if cs.now.Sub(s.updatedAt) >= spellUpdateInterval {
+	if cs.now.Sub(s.updatedAt) >= spellUpdateInterval || s.event.Diagnosis != s.evidence.leading.code {
 		s.updateEvent(cs, f)
 	}
 }
 
 func (s *slowSpell) updateEvent(cs *clusterStatus, f *farmStatus) {
 	s.updatedAt = cs.now
-	if why := cleanEventText(s.describe(f)); why != s.event.Why {
-		s.event.Why = why
-		cs.history.events.publish(s.event)
-	}
+	cs.history.events.explain(s.event, s.describe(f), s.evidence.leading.code)
 }
 
 // label names the sites that are slow. An agent without routes knows them only from beats.

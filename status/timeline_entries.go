@@ -30,6 +30,10 @@ type Entry struct {
 	Farm    string   `json:"farm,omitempty"`
 	Hosts   []string `json:"hosts,omitempty"`
 	Version string   `json:"version,omitempty"` // of a release, if it is known
+	// Diagnosis is that of the banner during most of this trouble; see [Cause].
+	Diagnosis string `json:"diagnosis,omitempty"`
+
+	state string // of its event
 }
 
 // The values of Entry.Kind, from the most to the least important.
@@ -101,7 +105,7 @@ func findGaps(records []*history.Record, length time.Duration, agent string) (ga
 func (t *Timeline) addEntries(events []Event, farm string, gaps []Entry) {
 	t.Entries = append([]Entry{}, gaps...)
 	t.addEvents(events, farm)
-	t.foldHangs()
+	t.foldIncidents()
 	slowTimes := slices.DeleteFunc(slices.Clone(t.Entries), func(e Entry) bool { return !e.IsTrouble() })
 	for i := range t.Entries {
 		e := &t.Entries[i]
@@ -124,28 +128,6 @@ func (t *Timeline) addEvents(events []Event, farm string) {
 			t.addEntry(e)
 		}
 	}
-}
-
-// foldHangs leaves a note on a slow spell in place of the hangs during it, which come and go.
-func (t *Timeline) foldHangs() {
-	const note = " Some visitors waited far longer, or gave up."
-	var spells []*Entry
-	for i := range t.Entries {
-		if e := &t.Entries[i]; e.Kind == EntrySlow || e.Kind == EntryOverload {
-			spells = append(spells, e)
-		}
-	}
-	for i := range t.Entries {
-		hang := &t.Entries[i]
-		at := slices.IndexFunc(spells, func(s *Entry) bool {
-			return hang.Label == capitalize(EventStateHanging) && s.Farm == hang.Farm &&
-				s.At.Sub(hang.At) <= errorGap && cmp.Or(hang.Until, t.Until).Sub(cmp.Or(s.Until, t.Until)) <= errorGap
-		})
-		if at >= 0 {
-			spells[at].Text, hang.Kind = strings.TrimSuffix(spells[at].Text, note)+note, ""
-		}
-	}
-	t.Entries = slices.DeleteFunc(t.Entries, func(e Entry) bool { return e.Kind == "" })
 }
 
 // addFailures says in each spell how many of its pages have failed, if that is 1% or more.
@@ -189,9 +171,6 @@ func (t *Timeline) addEntry(e Event) {
 	next, recent := t.newEntry(e), t.Entries[max(len(t.Entries)-lookBack, 0):]
 	for i := len(recent) - 1; i >= 0; i-- {
 		switch old := &recent[i]; {
-		case old.isSameSpell(next):
-			old.mergeSpell(next)
-			return
 		case old.Kind != next.Kind:
 		case next.Kind == EntryRelease:
 			isSameVersion := old.Version == next.Version || old.Version == "" || next.Version == ""
@@ -209,26 +188,6 @@ func (t *Timeline) addEntry(e Event) {
 	t.Entries = append(t.Entries, next)
 }
 
-// isOverload reports whether e is about trouble that more requests have caused.
-func (e Entry) isOverload() bool {
-	return e.Kind == EntryOverload || (e.Kind == EntrySlow && strings.Contains(e.Text, riseText))
-}
-
-// isSameSpell reports whether two entries are parts of one spell: an overload comes in waves, of
-// which only some are slow.
-func (e *Entry) isSameSpell(next Entry) bool {
-	return e.isOverload() && next.isOverload() && e.Farm == next.Farm && next.At.Sub(cmp.Or(e.Until, next.At)) <= errorGap
-}
-
-// mergeSpell makes e cover both periods, with the text of the first slow one.
-func (e *Entry) mergeSpell(next Entry) {
-	at, until := slices.MinFunc([]time.Time{e.At, next.At}, time.Time.Compare), laterEnd(e.Until, next.Until)
-	if e.Kind != EntrySlow && next.Kind == EntrySlow {
-		*e = next
-	}
-	e.At, e.Until = at, until
-}
-
 // laterEnd returns the later of two ends, of which zero has not come yet.
 func laterEnd(a, b time.Time) time.Time {
 	if a.IsZero() || (!b.IsZero() && a.After(b)) {
@@ -239,18 +198,19 @@ func laterEnd(a, b time.Time) time.Time {
 
 func (t *Timeline) newEntry(e Event) Entry {
 	entry := Entry{At: e.At, Until: e.Until, Kind: EntryRoutine, Label: capitalize(State(e.State).Label()), Farm: e.Farm}
+	entry.Diagnosis, entry.state = e.Diagnosis, e.State
 	subject, site := cmp.Or(ShortenName(e.Member), t.labelFarm(e.Farm)), t.labelFarm(e.Farm)
 	if e.Member != "" {
 		entry.Hosts = []string{e.Member}
 	}
-	why := strings.TrimPrefix(e.Why, site+": ")
+	why := strings.TrimPrefix(strings.TrimPrefix(e.Why, site+": "), e.Farm+": ")
 	text := strings.TrimPrefix(subject+": "+cmp.Or(why, State(e.State).Label()), ": ")
 	switch state := State(e.State); {
 	case e.State == EventStateSlow:
 		var meanwhile string
 		text, meanwhile, _ = strings.Cut(capitalize(e.Why), meanwhileText)
 		entry.Kind, entry.Level = EntrySlow, finding.LevelLook
-		if meanwhile != "" && strings.Contains(text, riseText) { // the requests have probably caused it
+		if meanwhile != "" && e.Diagnosis == diagnosisOverload { // the requests have probably caused it
 			text += meanwhileText + meanwhile
 		} else if meanwhile != "" {
 			entry.Note = "Meanwhile, " + meanwhile + "."
@@ -335,7 +295,7 @@ func (t *Timeline) addPeaks(peaks history.Peaks, farm string) {
 		peak.Text = fmt.Sprintf("The busiest ten minutes of %s had %s requests/s, and its hosts were %s busy.",
 			t.labelFarm(name), FormatRate(peak.Rate), FormatWholePercent(peak.Busy))
 		peak.Survives, peak.Answer = judgeLoss(p.Demand)
-		isOverload := func(e Entry) bool { return e.isOverload() && e.Farm == name }
+		isOverload := func(e Entry) bool { return e.Diagnosis == diagnosisOverload && e.Farm == name }
 		if peak.Survives != "no" && slices.ContainsFunc(t.Entries, isOverload) { // a mean hides a short crowd
 			peak.Survives = "no"
 			peak.Answer = "But a burst of requests was too much even for all web servers, so do not count on surviving the loss of one."

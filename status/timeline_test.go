@@ -202,7 +202,11 @@ func TestSlowDatabaseIsNoPeak(t *testing.T) {
 func TestShortCrowdIsOneEntryAndNoSafePeak(t *testing.T) {
 	s := status.NewSimCluster(3).Advance(11 * 60)
 	span := func(from, until int, state, why string) status.Event {
-		return status.Event{At: s.Now.Add(time.Duration(from) * time.Second), Until: s.Now.Add(time.Duration(until) * time.Second), Farm: "web", State: state, Why: why}
+		e := status.Event{At: s.Now.Add(time.Duration(from) * time.Second), Until: s.Now.Add(time.Duration(until) * time.Second), Farm: "web", State: state, Why: why}
+		if state != "hanging" {
+			e.Diagnosis = "overload"
+		}
+		return e
 	}
 	s.Info.StoredEvents = func(time.Time) []status.Event {
 		return []status.Event{
@@ -214,7 +218,7 @@ func TestShortCrowdIsOneEntryAndNoSafePeak(t *testing.T) {
 	}
 	timeline := status.NewTimeline(s.Info, status.TimelineQuery{Since: s.Now.Add(-time.Hour)}, s.Now)
 	const want = "Pages of web took 2.0 s instead of 50 ms, as requests rose from 60/s to 600/s. Some visitors waited far longer, or gave up."
-	if e := timeline.Entries; len(e) != 2 || e[0].Label != "Hanging" || e[1].Text != want || e[1].Until.Sub(e[1].At) != 90*time.Second {
+	if e := timeline.Entries; len(e) != 2 || e[0].Label != "Hanging" || e[1].Text != want || e[1].Until.Sub(e[1].At) != 100*time.Second {
 		t.Errorf("the entries are %+v", e)
 	}
 	if timeline.Peaks[0].Survives != "no" {
@@ -288,6 +292,43 @@ func BenchmarkTimeline(b *testing.B) {
 					}
 				}
 			})
+		}
+	}
+}
+
+func TestOneIncidentIsOneEntry(t *testing.T) {
+	type event struct {
+		from, until              int // seconds
+		member, state, diagnosis string
+	}
+	for name, tt := range map[string]struct {
+		events []event
+		want   string // the labels, newest first
+	}{
+		"a database stops": {[]event{
+			{0, 60, "", "errors", "shared"}, {1, 62, "www1", "down", ""}, {2, 63, "www2", "failing", ""}, {70, 90, "", "hanging", ""},
+		}, "Errors"},
+		"a host dies meanwhile":   {[]event{{0, 60, "", "errors", "shared"}, {9, 50, "www1", "stale", ""}}, "Silent Errors"},
+		"a host stays down":       {[]event{{0, 60, "", "errors", "shared"}, {9, 200, "www1", "down", ""}}, "Down Errors"},
+		"a host is the cause":     {[]event{{0, 60, "", "errors", "host"}, {1, 60, "www1", "down", ""}}, "Down Errors"},
+		"two causes":              {[]event{{0, 60, "", "errors", "release"}, {65, 99, "", "slow", "overload"}}, "Slow Errors"},
+		"a page is broken longer": {[]event{{0, 250, "", "errors", "unclear"}, {90, 120, "", "slow", "shared"}}, "Slow Errors"},
+		"two outages":             {[]event{{0, 60, "", "errors", "shared"}, {100, 160, "", "errors", "shared"}}, "Errors Errors"},
+	} {
+		s := status.NewSimCluster(3).Advance(6 * 60)
+		at := func(second int) time.Time { return s.Now.Add(time.Duration(second-300) * time.Second) }
+		s.Info.StoredEvents = func(time.Time) (all []status.Event) {
+			for _, e := range tt.events {
+				all = append(all, status.Event{At: at(e.from), Until: at(e.until), Member: e.member, Farm: "web", State: e.state, Diagnosis: e.diagnosis})
+			}
+			return all
+		}
+		var labels []string
+		for _, e := range status.NewTimeline(s.Info, status.TimelineQuery{Since: at(-9)}, s.Now).Entries {
+			labels = append(labels, e.Label)
+		}
+		if got := strings.Join(labels, " "); got != tt.want {
+			t.Errorf("%s: got %q, want %q", name, got, tt.want)
 		}
 	}
 }

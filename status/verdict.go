@@ -436,9 +436,12 @@ func (cs *clusterStatus) farmCauses(f *farmStatus) (all []trackedCause) {
 		all = append(all, c)
 	} else if f.info != nil && f.info.IsStalled(cs.now) {
 		all = append(all, warning(causeStalledFarm, "Requests to "+name+" are waiting", "", "no page has arrived for some seconds"))
-	} else if !isBusy && f.isNearCapacity() && (f.spell == nil || cs.findOverload(f) != nil) {
-		all = append(all, warning(causeNearCapacity, name+" is near capacity", name+" was recently near capacity",
-			FormatPercent(*f.utilization)+" busy"))
+	} else if queue := cs.findOverload(f); !isBusy && f.isNearCapacity() && (f.spell == nil || queue != nil) {
+		c := warning(causeNearCapacity, name+" is near capacity", name+" was recently near capacity", FormatPercent(*f.utilization)+" busy")
+		if queue == nil && cs.history.SharedPatience(f.name) > 0 { // slow pages fill the workers without more requests
+			c = warning(causeStalledFarm, "Requests to "+name+" are waiting", "", "pages take longer than usual")
+		}
+		all = append(all, c)
 	}
 	if f.spell != nil && f.spell.isCurrent() {
 		all = append(all, f.slowCause())

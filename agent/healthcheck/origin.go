@@ -44,6 +44,9 @@ type Config struct {
 	Fall    int           // consecutive failed checks that mark the origin down. Default: 2
 	Rise    int           // consecutive good checks that mark it up again. Default: 2
 
+	// MinTimeout, if not nil, returns a duration that replaces Timeout while it is longer.
+	MinTimeout func() time.Duration
+
 	// OnResponse, if not nil, sees the status, Location, Content-Type and body of each response to
 	// Check.
 	OnResponse func(*http.Response)
@@ -164,6 +167,14 @@ func buildCheckURL(origin *url.URL, path string) (*url.URL, error) {
 	return &u, nil
 }
 
+// Timeout returns the present timeout of a probe.
+func (o *Origin) Timeout() time.Duration {
+	if o.cfg.MinTimeout == nil {
+		return o.cfg.Timeout
+	}
+	return max(o.cfg.Timeout, o.cfg.MinTimeout())
+}
+
 // AssumeReady makes the origin ready until its first check ends, unless that has happened.
 func (o *Origin) AssumeReady() {
 	o.mu.Lock()
@@ -279,11 +290,11 @@ func (o *Origin) Probe(ctx context.Context) {
 func (o *Origin) probe(ctx context.Context) {
 	o.checkTime.start(time.Now())
 	defer func() { o.checkTime.stop(time.Now()) }()
-	probeCtx, cancel := context.WithTimeout(ctx, o.cfg.Timeout)
+	probeCtx, cancel := context.WithTimeout(ctx, o.Timeout())
 	defer cancel()
 	result := o.checkOnce(probeCtx, "")
 	if o.mayNeedFallbackHost(result) {
-		probeCtx, cancel = context.WithTimeout(ctx, o.cfg.Timeout)
+		probeCtx, cancel = context.WithTimeout(ctx, o.Timeout())
 		defer cancel()
 		result = o.repeatWithFallbackHost(probeCtx, result)
 	}
@@ -291,7 +302,7 @@ func (o *Origin) probe(ctx context.Context) {
 		o.hasPassed.Store(true)
 	}
 	if result.wantsHTTPS {
-		probeCtx, cancel = context.WithTimeout(ctx, o.cfg.Timeout)
+		probeCtx, cancel = context.WithTimeout(ctx, o.Timeout())
 		defer cancel()
 		result = o.repeatAsHTTPS(probeCtx, result)
 	}

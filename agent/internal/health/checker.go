@@ -47,7 +47,8 @@ type Checker struct {
 	Snapshot        func() *node.Snapshot
 	RequestSnapshot func() // must not block
 	WaitForSnapshot func()
-	IsHolding       func() bool // reports whether requests wait for a member
+	IsHolding       func() bool                     // reports whether requests wait for a member
+	MinTimeout      func(farm string) time.Duration // see Origins.MinTimeout
 
 	inherited     []savedReplicas // from the old process, until the first commit
 	stopFollowing func()          // stops followNames; nil if it is not running
@@ -70,7 +71,8 @@ type monitoredMember struct {
 	roots *x509.CertPool
 	url   *url.URL
 	// newOrigin prepares the check of the replica at addr or, for "", of the member as a whole.
-	newOrigin func(addr string) (*healthcheck.Origin, error)
+	newOrigin  func(addr string) (*healthcheck.Origin, error)
+	minTimeout func() time.Duration // may be nil
 
 	checks map[string]*healthCheck // by the argument of newOrigin; nil until started
 	nameState
@@ -108,6 +110,9 @@ func (cs *Checker) Prepare(old, cfg *config.Config) (component.Change, error) {
 				continue
 			}
 			m := newMonitoredMember(f, p, cmp.Or(names[f.Name]...), cfg.Hide, cs.DNSCache, cs.WrapDial)
+			if cs.MinTimeout != nil {
+				m.minTimeout = func() time.Duration { return cs.MinTimeout(m.key.farm) }
+			}
 			if _, err := m.newOrigin(""); err != nil {
 				return component.Change{}, fmt.Errorf("health check for member %q of farm %q: %w", p.Name, f.Name, err)
 			}
@@ -140,7 +145,7 @@ func newMonitoredMember(
 	m.newOrigin = func(addr string) (*healthcheck.Origin, error) {
 		cfg := healthcheck.Config{
 			Farm: m.key.farm, URL: m.url, Check: check.Path, TLS: healthCheckTLSConfig(reach.Identity, m.url),
-			Dial: Dialer(reach, m.url, cache), Timeout: timeout, FallbackHost: m.key.fallbackHost,
+			Dial: Dialer(reach, m.url, cache), Timeout: timeout, MinTimeout: m.minTimeout, FallbackHost: m.key.fallbackHost,
 			Fall: check.Fall, Rise: check.Rise, Good: check.Status.Has, Host: check.Host, Hide: newPathRedactor(hide),
 		}
 		if addr != "" { // the URL still supplies the Host header and the TLS server name

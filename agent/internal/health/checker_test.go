@@ -131,7 +131,7 @@ func TestFailureReasonOmitsQuery(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		local, err := newLocalOrigins(cfg, nil, noDNS, func(dial dnscache.NetDial) dnscache.NetDial { return dial }, nil)
+		local, err := newLocalOrigins(cfg, nil, noDNS, func(dial dnscache.NetDial) dnscache.NetDial { return dial }, nil, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

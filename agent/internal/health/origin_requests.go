@@ -31,7 +31,7 @@ func (s *Origin) CheckApplication(ctx context.Context, timeout time.Duration) (p
 }
 
 func (s *Origin) probe(ctx context.Context, check healthcheck.Config) (problem string, status int) {
-	check.Schedule = s.checks.schedule(s.site, check.Timeout)
+	check.Schedule = s.checks.schedule(s.site, func() time.Duration { return check.Timeout })
 	check.OnResponse = func(res *http.Response) { status = res.StatusCode }
 	origin, err := healthcheck.New(check)
 	if err != nil {

@@ -36,6 +36,8 @@ type Origins struct {
 	OnChange func()
 	// OnDoubt is called when a check with check_interval begins to fail or hang.
 	OnDoubt func(farm string)
+	// MinTimeout returns the time that the agent's own requests to a farm get at least. It may be nil.
+	MinTimeout func(farm string) time.Duration
 
 	active      atomic.Pointer[[]*Origin]
 	prepared    []*Origin
@@ -72,7 +74,7 @@ func listReadyFarms(origins []*Origin) (farms []string) {
 // Prepare implements [component.Component].
 func (o *Origins) Prepare(old, cfg *config.Config) (component.Change, error) {
 	before := o.List()
-	next, err := newLocalOrigins(cfg, before, o.DNSCache, o.WrapDial, o.OnDoubt)
+	next, err := newLocalOrigins(cfg, before, o.DNSCache, o.WrapDial, o.OnDoubt, o.MinTimeout)
 	if err != nil {
 		return component.Change{}, err
 	}
@@ -143,8 +145,9 @@ type Origin struct {
 	Config       config.Serve
 	Health       *healthcheck.Origin
 	Meter        *admit.Meter
-	fallbackHost string             // of Health
-	statusErrLog component.ErrorLog // for the origin's status page
+	fallbackHost string               // of Health
+	minTimeout   func() time.Duration // see Origins.MinTimeout
+	statusErrLog component.ErrorLog   // for the origin's status page
 	healthErrLog component.ErrorLog
 	stopChecks   context.CancelFunc // nil while no checks run
 	homePageAt   atomic.Pointer[time.Time]
@@ -190,6 +193,7 @@ func (s *Origin) ShowsMaintenance(status int) bool {
 // health state, and a changed one keeps its meter.
 func newLocalOrigins(
 	cfg *config.Config, old []*Origin, cache *dnscache.Cache, wrap DialWrapper, onDoubt func(farm string),
+	minTimeout func(farm string) time.Duration,
 ) ([]*Origin, error) {
 	out := make([]*Origin, 0, len(cfg.Serve))
 	for _, c := range cfg.Serve {
@@ -206,7 +210,12 @@ func newLocalOrigins(
 		s.pageCheck = OriginConfig(cfg, pages, cache, wrap)
 		check.Good, s.site = passesCheck, listCheckedHosts(cfg, c)[0]
 		s.check = check
-		check.IdleInterval, check.Schedule = c.CheckInterval, s.checks.schedule(s.site, cmp.Or(c.CheckTimeout, time.Second))
+		s.minTimeout = func() time.Duration { return 0 }
+		if minTimeout != nil {
+			s.minTimeout = func() time.Duration { return minTimeout(c.Farm) }
+		}
+		check.IdleInterval, check.MinTimeout = c.CheckInterval, s.minTimeout
+		check.Schedule = s.checks.schedule(s.site, func() time.Duration { return s.Health.Timeout() })
 		if c.CheckInterval > 0 {
 			check.OnDoubt = func() { onDoubt(c.Farm) }
 		}

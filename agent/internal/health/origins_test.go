@@ -55,7 +55,7 @@ func TestAnOriginThatGoesDownIsLoggedOnce(t *testing.T) {
 	ln := listenOnLoopback(t)
 	serves, err := newLocalOrigins(&config.Config{Serve: []config.Serve{{
 		Farm: "web", Capacity: 1, Origin: &url.URL{Scheme: "http", Host: ln.Addr().String()},
-	}}}, nil, noDNS, func(dial dnscache.NetDial) dnscache.NetDial { return dial }, nil)
+	}}}, nil, noDNS, func(dial dnscache.NetDial) dnscache.NetDial { return dial }, nil, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

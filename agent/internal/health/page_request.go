@@ -76,7 +76,8 @@ func (s *Origin) RequestPages(ctx context.Context, pages []Page) iter.Seq[PageRe
 				return result.Status
 			})
 			for !await(ctx, r.ended, timeout) {
-				if ctx.Err() != nil || !yield(PageResult{Page: r.page, Reason: ReasonHang}) {
+				isHung := time.Since(r.began) >= s.minTimeout()
+				if ctx.Err() != nil || (isHung && !yield(PageResult{Page: r.page, Reason: ReasonHang})) {
 					return
 				}
 			}

@@ -110,7 +110,7 @@ func TestRedirectShowsTheNameOfASite(t *testing.T) {
 func newPageOrigin(t *testing.T, serverURL string) (*Origin, *config.Config) {
 	address, _ := url.Parse(serverURL)
 	cfg := &config.Config{Serve: []config.Serve{{Farm: "web", Capacity: 1, Origin: address, CheckHost: "a.test"}}}
-	origins, err := newLocalOrigins(cfg, nil, noDNS, func(dial dnscache.NetDial) dnscache.NetDial { return dial }, nil)
+	origins, err := newLocalOrigins(cfg, nil, noDNS, func(dial dnscache.NetDial) dnscache.NetDial { return dial }, nil, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

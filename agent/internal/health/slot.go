@@ -129,8 +129,9 @@ func (s *slot) noteServed(host string) {
 
 // schedule returns the function for [healthcheck.Config.Schedule]. A check waits for the slot as
 // long as for its response.
-func (s *slot) schedule(site string, timeout time.Duration) func(context.Context, func() net.Conn) bool {
+func (s *slot) schedule(site string, findTimeout func() time.Duration) func(context.Context, func() net.Conn) bool {
 	return func(ctx context.Context, check func() net.Conn) (hasRun bool) {
+		timeout := findTimeout()
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 		checked := make(chan struct{})

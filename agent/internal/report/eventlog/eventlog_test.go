@@ -266,6 +266,19 @@ func TestLogger(t *testing.T) {
 	})
 }
 
+// Release 2.0 has written these lines.
+func TestStoredOverloadGetsItsDiagnosis(t *testing.T) {
+	for rest, want := range map[string]string{
+		`"state":"overload","why":"requests to web rose from 6/s to 60/s, and some waited in a queue"`:       "overload",
+		`"state":"slow","why":"pages of web took 2.0 s instead of 50 ms, as requests rose from 6/s to 60/s"`: "overload",
+		`"state":"slow","why":"pages of web took 2.0 s instead of 50 ms, but only on www1"`:                  "",
+	} {
+		if e, ok := parseEvent([]byte(`{"id":1,"at":"2026-12-01T10:00:00Z","farm":"web",` + rest + "}")); !ok || e.Diagnosis != want {
+			t.Errorf("%s gives %+v", rest, e)
+		}
+	}
+}
+
 func FuzzParse(f *testing.F) {
 	f.Add(append(encodeLine(header{1, epoch}), encodeLine(event(1, "down\x1b[2J", 0, -1))...))
 	f.Add([]byte(`{"id":1,"at":"2026-11-01T12:00:00+24:00","state":"down"}`))

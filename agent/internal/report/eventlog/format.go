@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"backhand/gossip/text/human"
@@ -95,8 +96,12 @@ func parseEvent(line []byte) (e status.Event, ok bool) {
 	if len(line) > maxLineBytes || json.Unmarshal(line, &e) != nil {
 		return e, false
 	}
-	for _, s := range []*string{&e.Member, &e.Farm, &e.State, &e.Why, &e.Who} {
+	for _, s := range []*string{&e.Member, &e.Farm, &e.State, &e.Why, &e.Who, &e.Diagnosis} {
 		*s = human.Printable(*s)
+	}
+	// Release 2.0 has stored the diagnosis of an overload only in words.
+	if e.State == "overload" || (e.State == status.EventStateSlow && strings.Contains(e.Why, ", as requests rose ")) {
+		e.Diagnosis = "overload"
 	}
 	// Package time decodes some zone offsets that it refuses to encode.
 	_, atErr := e.At.MarshalText()

@@ -22,16 +22,6 @@ const (
 	maxMeanwhileHosts = 2
 )
 
-// riseText begins the account of a spell that more requests explain. Stored events have it.
-const riseText = ", as requests rose "
-
-// slowDiagnosis is the likely cause of a slow spell.
-type slowDiagnosis struct {
-	diagnosis
-	account string   // continues a sentence about the spell in the past tense
-	hosts   []string // if only some are slow
-}
-
 // slowEvidence collects what tells the causes of a slow spell apart.
 type slowEvidence struct {
 	// From before the spell:
@@ -44,13 +34,12 @@ type slowEvidence struct {
 
 	// Sums over the spell:
 	seconds, requests, busy float64
-	votes                   map[string]float64 // the seconds for each diagnosis
 	work                    map[hostWork]float64
 	costs                   history.Costs
 
 	releases []Release
-	leading  slowDiagnosis // the latest with the most votes
-	isFinal  bool          // leading is from an earlier process, and nothing else is known
+	leading  leadingDiagnosis
+	isFinal  bool // leading is from an earlier process, and nothing else is known
 }
 
 // hostWork is other work on a named host.
@@ -61,7 +50,7 @@ type hostWork struct {
 }
 
 func (cs *clusterStatus) newSlowEvidence(f *farmStatus, p *farmSpeed, since time.Time) slowEvidence {
-	e := slowEvidence{votes: map[string]float64{}, work: map[hostWork]float64{}}
+	e := slowEvidence{work: map[hostWork]float64{}}
 	e.usual, e.hasUsual = cs.findUsual(f, since)
 	before := slices.DeleteFunc(cs.history.findStore().Steps(), func(r *history.Record) bool { return r.Start.Add(history.Step).After(since) })
 	e.usualCosts = sumCosts(before, time.Time{}, f.name)
@@ -108,15 +97,11 @@ func (e *slowEvidence) add(cs *clusterStatus, f *farmStatus, p *farmSpeed, secon
 			e.work[w] += seconds
 		}
 	}
-	d := e.diagnose(f, p)
-	e.votes[d.code] += seconds
-	if e.votes[d.code] >= e.votes[e.leading.code] {
-		e.leading = d
-	}
+	e.leading.vote(e.sum(f, p).diagnose(), seconds)
 }
 
-// diagnose tells the causes apart by the latest sample. Only more requests call for more servers.
-func (e *slowEvidence) diagnose(f *farmStatus, p *farmSpeed) slowDiagnosis {
+// sum returns the evidence up to the latest sample. Only more requests call for more servers.
+func (e *slowEvidence) sum(f *farmStatus, p *farmSpeed) evidence {
 	s, before, rate := p.spell, float64(e.usual.requests), e.requests/e.seconds
 	hasRisen := e.hasUsual && rate > riseFactor*before+rateNoise
 	if !hasRisen && e.usual.utilization >= nearlyFullShare && rate > levelFactor*e.longRate+rateNoise {
@@ -127,37 +112,37 @@ func (e *slowEvidence) diagnose(f *farmStatus, p *farmSpeed) slowDiagnosis {
 		before, rate, hasRisen, isLoaded, hasTimelyMember = h.queue.usualRate, h.queue.highestRate, true, true, false
 	}
 	rise := describeRise(before, rate)
+	sum := evidence{symptom: symptomSlow, subject: s.label(f), all: f.sortMembers().all, releases: e.releases}
+	if hasRisen && isLoaded {
+		sum.overload = diagnosis{
+			explanation: "Requests have risen " + rise, account: ", as requests rose " + rise,
+			remedy: "run backhand top to see whose they are, and add a server if they are wanted",
+		}
+	}
 	missing := f.findMissingMembers(s.since)
-	where := " on all hosts"
-	if len(f.members) == 1 {
-		where = ""
+	if isLoaded && float64(e.usual.utilization)*float64(len(missing)+f.availableMembers) >= nearlyFullShare*float64(f.availableMembers) {
+		sum.missing = missing
 	}
-	switch {
-	case hasTimelyMember && len(s.members) > 0:
-		return e.diagnoseMembers(s.members)
-	case hasRisen && isLoaded:
-		return slowDiagnosis{account: riseText + rise, diagnosis: diagnosis{
-			diagnosisOverload, "Requests have risen " + rise, "run backhand top to see whose they are, and add a server if they are wanted",
-		}}
-	case len(e.releases) > 0:
-		return diagnoseSlowRelease(e.releases)
-	case len(missing) > 0 && isLoaded && float64(e.usual.utilization)*float64(len(missing)+f.availableMembers) >= nearlyFullShare*float64(f.availableMembers):
-		return slowDiagnosis{diagnosis: diagnoseMissingHosts(missing), account: " without " + trackedCause{}.withMembers(missing).SubjectText()}
-	case hasTimelyMember:
-		return slowDiagnosis{account: ", while the hosts served most other pages as usual", diagnosis: diagnosis{
-			diagnosisUnclear, "The hosts serve most other pages as quickly as usual", "check that site's application, and the network to the hosts",
-		}}
-	case e.hasUsual && rate <= levelFactor*before+rateNoise:
-		d := diagnoseShared(s.label(f), f.sortMembers().all, "slow")
-		d.explanation = strings.Replace(d.explanation, " slow", " slow, with no more requests than before", 1)
-		return slowDiagnosis{diagnosis: d, account: where + ", with no more requests than before"}
+	if hasTimelyMember {
+		for _, name := range s.members {
+			sum.alone = append(sum.alone, f.findMember(name))
+		}
+		sum.doubt = diagnosis{
+			explanation: "The hosts serve most other pages as quickly as usual", account: ", while the hosts served most other pages as usual",
+			remedy: "check that site's application, and the network to the hosts",
+		}
+		return sum
 	}
-	d := slowDiagnosis{account: where, diagnosis: diagnosis{diagnosisUnclear, unclearCause, firstSteps[causeSlowFarm]}}
+	sum.isShared = e.hasUsual && rate <= levelFactor*before+rateNoise
+	sum.doubt = diagnosis{explanation: unclearCause, remedy: firstSteps[causeSlowFarm]}
+	if len(f.members) > 1 {
+		sum.doubt.account = " on all hosts"
+	}
 	if e.hasUsual {
-		d.account += ", with somewhat more requests than before"
-		d.explanation += "; requests have risen " + rise
+		sum.doubt.account += ", with somewhat more requests than before"
+		sum.doubt.explanation += "; requests have risen " + rise
 	}
-	return d
+	return sum
 }
 
 // hasTimelyMember reports whether a member has served pages in their usual time during the spell.
@@ -175,29 +160,6 @@ func (p *farmSpeed) hasTimelyMember() bool {
 		}
 	}
 	return false
-}
-
-// diagnoseMembers blames the named members, or their release.
-func (e *slowEvidence) diagnoseMembers(names []string) slowDiagnosis {
-	releases := slices.DeleteFunc(slices.Clone(e.releases), func(r Release) bool { return !slices.Contains(names, human.Printable(r.Member)) })
-	if len(releases) > 0 {
-		return diagnoseSlowRelease(releases)
-	}
-	hosts, verb := human.List(names, MaxNamedMembers), " is"
-	if len(names) > 1 {
-		verb = " are"
-	}
-	return slowDiagnosis{hosts: names, account: ", but only on " + hosts, diagnosis: diagnosis{
-		diagnosisHost, "Only " + hosts + verb + " slow, and the others are as quick as usual",
-		"check the load and the application's log on " + ShortenName(names[0]),
-	}}
-}
-
-func diagnoseSlowRelease(releases []Release) slowDiagnosis {
-	d := diagnoseRelease(releases, false)
-	d.remedy = "if this lasts, " + d.remedy
-	latest := slices.MaxFunc(releases, func(a, b Release) int { return a.Began.Compare(b.Began) })
-	return slowDiagnosis{diagnosis: d, account: " after the deployment of " + cmp.Or(human.Printable(latest.Version), "a release")}
 }
 
 // listOtherWork returns the other work on all hosts.
