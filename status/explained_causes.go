@@ -70,7 +70,7 @@ func (cs *clusterStatus) explainCauses(f *farmStatus, causes []trackedCause) {
 			c.Members, c.More = nil, 0 // the last error could have come from any
 		}
 		isAbout := c.kind != causeClosedFarm && (c.kind < causeNearCapacity || cs.findOverload(f) != nil)
-		if c.kind == causeMembersUnavailable && f.diagnosis.code == diagnosisOverload {
+		if c.kind == causeMembersUnavailable && (f.diagnosis.code == diagnosisOverload || cs.onlySharesFault(f, *c)) {
 			isAbout = false // more servers would not bring that one back
 		}
 		if isAbout && (lead < 0 || cmp.Or(cmp.Compare(causes[lead].Level, c.Level), cmp.Compare(c.kind, causes[lead].kind)) < 0) {
@@ -102,6 +102,16 @@ func (cs *clusterStatus) explainCauses(f *farmStatus, causes []trackedCause) {
 	for i := range causes {
 		causes[i].Remedy = cmp.Or(causes[i].Remedy, firstSteps[causes[i].kind])
 	}
+}
+
+// onlySharesFault reports whether c is about members whose checks have just timed out in a fault of
+// all hosts. Those of the others do so a little earlier or later.
+func (cs *clusterStatus) onlySharesFault(f *farmStatus, c trackedCause) bool {
+	hasOwnFault := func(m *memberStatus) bool {
+		return m.condition == Lost && (!m.health.CheckTimesOut || m.isCutOff() || cs.now.Sub(m.conditionSince) > maxPatience)
+	}
+	isShared := f.diagnosis.code == diagnosisShared || cs.history.SharedPatience(f.name) > 0
+	return c.kind == causeMembersUnavailable && c.Diagnosis == "" && isShared && !slices.ContainsFunc(f.members, hasOwnFault)
 }
 
 // firstSteps has the remedies for the causes of a farm without a diagnosis.

@@ -142,7 +142,7 @@ func (cs *clusterStatus) causes() []trackedCause {
 	for _, f := range cs.farms {
 		causes := f.addPageProblem(cs.farmCauses(f))
 		cs.explainCauses(f, causes)
-		all = append(all, causes...)
+		all = append(all, slices.DeleteFunc(causes, func(c trackedCause) bool { return cs.onlySharesFault(f, c) })...)
 	}
 	for _, old := range cs.history.causes {
 		old.Until = cmp.Or(old.Until, cs.now)

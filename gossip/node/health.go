@@ -18,6 +18,8 @@ type Health struct {
 	LastResort bool
 	// NoAnswer is set if its check fails without a response; see [NoAnswer].
 	NoAnswer bool
+	// CheckTimesOut is set if, beyond that, the check has connected.
+	CheckTimesOut bool
 	// Maintenance is set for a last resort whose check gets the application's own 503: from the
 	// home page, or from any page with serve.check_maintenance.
 	Maintenance bool
@@ -104,6 +106,8 @@ func (m *Member) Health(now time.Time) Health {
 	if (m.Service != nil && !m.Service.Ready && !m.Service.isDrained()) || (m.Physical != nil && m.Physical.Standing.Down) {
 		h.Faults |= FaultCheck
 		h.NoAnswer = (m.Service != nil && awaitsAnswer(m.Service.Why)) || (m.Physical != nil && m.Physical.Standing.NoAnswer)
+		reason, _ := m.checkFailure()
+		h.CheckTimesOut = h.NoAnswer && strings.HasPrefix(reason, reasonGetPrefix)
 	}
 	if m.Live.Unreachable(now) || m.Contact() == ContactFailed {
 		h.Faults |= FaultUnreachable
