@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"iter"
 	"os"
 	"path/filepath"
 	"slices"
@@ -42,7 +43,7 @@ type file struct {
 	size       int64
 }
 
-// list returns the files in dir, oldest first. One that cannot be read is a gap.
+// list returns the files in dir, oldest first. One that cannot be read is a gap, and so is the dir "".
 func (s series) list(dir string) (all []file) {
 	entries, _ := os.ReadDir(dir)
 	for _, e := range entries {
@@ -57,14 +58,21 @@ func (s series) list(dir string) (all []file) {
 	return all
 }
 
-// read returns the records that begin from one time and before another, in the order of the files.
-func (s series) read(dir string, from, until time.Time) (records []*Record) {
-	for _, f := range s.list(dir) {
-		if f.end.After(from) && f.start.Before(until) {
-			records = append(records, parseFrames(f.readAll(), from, until)...)
+// read yields the records that begin from one time and before another, oldest first. It holds only one
+// file in memory.
+func (s series) read(dir string, from, until time.Time) iter.Seq[*Record] {
+	return func(yield func(*Record) bool) {
+		for _, f := range s.list(dir) {
+			if !f.end.After(from) || !f.start.Before(until) {
+				continue
+			}
+			for r := range parseFrames(f.readAll(), from, until) {
+				if !yield(r) {
+					return
+				}
+			}
 		}
 	}
-	return records
 }
 
 // readAll returns the part of the file that is readable.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"hash/crc32"
+	"iter"
 	"math"
 	"slices"
 	"time"
@@ -212,15 +213,20 @@ func cleanLines(text []byte) string {
 	return string(bytes.Join(lines, []byte("\n")))
 }
 
-// parseFrames returns the records in a file that begin from one time and before another, in the
-// order of the file.
-func parseFrames(file []byte, from, until time.Time) (records []*Record) {
-	names := map[string]string{}
-	var buffer []byte
+// frame is a record that has not been decoded yet.
+type frame struct {
+	start   time.Time
+	seconds float64
+	block   []byte
+}
+
+// listFrames returns the intact frames of a file that begin from one time and before another, oldest
+// first.
+func listFrames(file []byte, from, until time.Time) (frames []frame) {
 	for {
 		i := bytes.Index(file, []byte(magic))
 		if i < 0 || len(file)-i < frameHeaderSize {
-			return records
+			break
 		}
 		header, rest := file[i+len(magic):], file[i+frameHeaderSize:]
 		size := binary.BigEndian.Uint32(header)
@@ -230,13 +236,31 @@ func parseFrames(file []byte, from, until time.Time) (records []*Record) {
 		}
 		file = rest[size:]
 		d := decoder{b: rest[:size]}
-		r := &Record{Start: time.Unix(int64(d.number()), 0), Seconds: float64(d.number()) / 100}
-		if n, _ := snappy.DecodedLen(d.b); r.Start.Before(from) || !r.Start.Before(until) || r.Seconds == 0 || n > maxRecordSize {
-			continue
+		start, seconds := time.Unix(int64(d.number()), 0), float64(d.number())/100
+		if n, _ := snappy.DecodedLen(d.b); !start.Before(from) && start.Before(until) && seconds > 0 && n <= maxRecordSize {
+			frames = append(frames, frame{start, seconds, d.b})
 		}
-		if lists, err := snappy.Decode(buffer, d.b); err == nil {
+	}
+	slices.SortStableFunc(frames, func(a, b frame) int { return a.start.Compare(b.start) })
+	return frames
+}
+
+// parseFrames yields the records of those frames, one at a time.
+func parseFrames(file []byte, from, until time.Time) iter.Seq[*Record] {
+	return func(yield func(*Record) bool) {
+		names := map[string]string{}
+		var buffer []byte
+		for _, f := range listFrames(file, from, until) {
+			lists, err := snappy.Decode(buffer, f.block)
+			if err != nil {
+				continue
+			}
+			r := &Record{Start: f.start, Seconds: f.seconds}
 			(&decoder{b: lists}).readEntries(r, names)
-			records, buffer = append(records, r), lists[:cap(lists)]
+			buffer = lists[:cap(lists)]
+			if !yield(r) {
+				return
+			}
 		}
 	}
 }

@@ -1,6 +1,9 @@
 package history
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 const (
 	// PeakLength is the time over which a peak is measured.
@@ -15,60 +18,56 @@ type Peak struct {
 	Demand
 }
 
-// Peaks holds a [Peak] for each farm.
-type Peaks map[string]Peak
-
-func (all Peaks) add(farm string, p Peak) {
-	if old, ok := all[farm]; p.Seconds >= minPeakSeconds && (!ok || p.Work/p.Seconds >= old.Work/old.Seconds) {
-		all[farm] = p
-	}
+// PeakFinder finds the [Peak] of each farm in records that are added in order. The zero value is
+// ready to use.
+type PeakFinder struct {
+	Peaks  map[string]Peak // by farm
+	recent []*Record       // the minutes of the last PeakLength
 }
 
-// AddMinutes adds the ten-minute periods that end with one of the minutes from the given time on.
-// The minutes must be in order.
-func (all Peaks) AddMinutes(minutes []*Record, from time.Time) {
-	first := 0
-	for last, r := range minutes {
-		start := r.Start.Add(time.Minute - PeakLength)
-		for minutes[first].Start.Before(start) {
-			first++
+func (f *PeakFinder) add(farm string, p Peak) {
+	old, ok := f.Peaks[farm]
+	if p.Seconds < minPeakSeconds || (ok && p.Work/p.Seconds < old.Work/old.Seconds) {
+		return
+	}
+	if f.Peaks == nil {
+		f.Peaks = map[string]Peak{}
+	}
+	f.Peaks[farm] = p
+}
+
+// AddMinute adds the ten minutes that end with r, unless that begins before from.
+func (f *PeakFinder) AddMinute(r *Record, from time.Time) {
+	start := r.Start.Add(time.Minute - PeakLength)
+	f.recent = append(slices.DeleteFunc(f.recent, func(m *Record) bool { return m.Start.Before(start) }), r)
+	if r.Start.Before(from) {
+		return
+	}
+	for farm := range r.Farms {
+		p := Peak{Start: start}
+		for _, m := range f.recent {
+			p.Add(m.Farms[farm].Demand)
 		}
-		if r.Start.Before(from) {
-			continue
-		}
-		for farm := range r.Farms {
-			p := Peak{Start: start}
-			for _, m := range minutes[first : last+1] {
-				p.Add(m.Farms[farm].Demand)
-			}
-			all.add(farm, p)
-		}
+		f.add(farm, p)
 	}
 }
 
 // AddHour adds the peaks of an hour.
-func (all Peaks) AddHour(r *Record) {
-	for farm, f := range r.Farms {
-		all.add(farm, Peak{r.Start.Add(time.Duration(min(f.PeakEnd, 60))*time.Minute - PeakLength), f.Demand})
+func (f *PeakFinder) AddHour(r *Record) {
+	for name, farm := range r.Farms {
+		f.add(name, Peak{r.Start.Add(time.Duration(min(farm.PeakEnd, 60))*time.Minute - PeakLength), farm.Demand})
 	}
 }
 
-// sumHour returns the record of the hour that begins at start. minutes must be in order, and should
-// begin ten minutes earlier.
-func sumHour(start time.Time, minutes []*Record) *Record {
-	hour, peaks := &Record{Start: start}, Peaks{}
-	for _, m := range minutes {
-		if !m.Start.Before(start) {
-			hour.Add(m)
+// moveTo moves the peaks into the record of their hour, and returns that.
+func (f *PeakFinder) moveTo(hour *Record) *Record {
+	for name, farm := range hour.Farms {
+		farm.Demand, farm.PeakEnd = Demand{}, 0
+		if p, ok := f.Peaks[name]; ok {
+			farm.Demand, farm.PeakEnd = p.Demand, p.Start.Add(PeakLength).Sub(hour.Start).Minutes()
 		}
+		hour.Farms[name] = farm
 	}
-	peaks.AddMinutes(minutes, start)
-	for name, f := range hour.Farms {
-		f.Demand, f.PeakEnd = Demand{}, 0
-		if p, ok := peaks[name]; ok {
-			f.Demand, f.PeakEnd = p.Demand, p.Start.Add(PeakLength).Sub(start).Minutes()
-		}
-		hour.Farms[name] = f
-	}
+	clear(f.Peaks)
 	return hour
 }

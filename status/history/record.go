@@ -48,6 +48,9 @@ type Demand struct {
 	Least, Most float64
 	// These count the seconds with only one member, and with only one front.
 	OneMember, OneFront float64
+	// SharedCPUs counts those in which Least was due to CPUs that other farms use too, and Unequal
+	// those in which the largest member had far more than its part.
+	SharedCPUs, Unequal float64
 }
 
 // Add adds o to d.
@@ -58,8 +61,8 @@ func (d *Demand) Add(o Demand) {
 	}
 }
 
-func (d *Demand) numbers() [8]*float64 {
-	return [...]*float64{&d.Seconds, &d.Requests, &d.Work, &d.Busy, &d.Least, &d.Most, &d.OneMember, &d.OneFront}
+func (d *Demand) numbers() [10]*float64 {
+	return [...]*float64{&d.Seconds, &d.Requests, &d.Work, &d.Busy, &d.Least, &d.Most, &d.OneMember, &d.OneFront, &d.SharedCPUs, &d.Unequal}
 }
 
 // Role is the part that a host has in the cluster.
@@ -136,10 +139,27 @@ func (r *Record) Add(o *Record) {
 	for name, f := range o.Farms {
 		r.AddFarm(name, f)
 	}
-	for name, h := range o.Hosts {
+	r.AddHosts(o.Hosts)
+	r.Costs.AddAll(o.Costs)
+}
+
+// AddHosts adds the hosts of a later period. If there is no room, they displace those that have left.
+func (r *Record) AddHosts(hosts map[string]Host) {
+	excess := len(r.Hosts) - MaxHosts
+	for name := range hosts {
+		if _, ok := r.Hosts[name]; !ok {
+			excess++
+		}
+	}
+	for name := range r.Hosts {
+		if _, ok := hosts[name]; !ok && excess > 0 {
+			delete(r.Hosts, name)
+			excess--
+		}
+	}
+	for name, h := range hosts {
 		r.AddHost(name, h)
 	}
-	r.Costs.AddAll(o.Costs)
 }
 
 // AddSite adds pages to a site.

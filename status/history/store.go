@@ -2,7 +2,6 @@ package history
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -138,7 +137,7 @@ func (s *Store) sumHours(dir string, current time.Time) error {
 	if from.IsZero() || from.After(current) {
 		from = findFirstUnsummed(dir, current)
 	}
-	for _, hour := range sumMinutes(readMinutes(dir, from.Add(-PeakLength), current), from) {
+	for hour := range sumMinutes(joinEqual(minuteFiles.read(dir, from.Add(-PeakLength), current), true), from) {
 		if err := hourFiles.write(dir, hour); err != nil {
 			return err
 		}
@@ -151,44 +150,11 @@ func (s *Store) sumHours(dir string, current time.Time) error {
 // findFirstUnsummed returns the hour after the last one before current that has a record.
 func findFirstUnsummed(dir string, current time.Time) time.Time {
 	for _, f := range slices.Backward(hourFiles.list(dir)) {
-		if hours := sortByStart(parseFrames(f.readAll(), f.start, current), false); len(hours) > 0 {
-			return hours[len(hours)-1].Start.Add(time.Hour)
+		if hours := listFrames(f.readAll(), f.start, current); len(hours) > 0 {
+			return hours[len(hours)-1].start.Add(time.Hour)
 		}
 	}
 	return time.Unix(0, 0)
-}
-
-// sumMinutes returns the record of each hour, from the given one on, that has any of the minutes.
-func sumMinutes(minutes []*Record, from time.Time) (hours []*Record) {
-	find := func(t time.Time) int {
-		i, _ := slices.BinarySearchFunc(minutes, t, func(r *Record, t time.Time) int { return r.Start.Compare(t) })
-		return i
-	}
-	for i := find(from); i < len(minutes); {
-		start := minutes[i].Start.Truncate(time.Hour)
-		i = find(start.Add(time.Hour))
-		hours = append(hours, sumHour(start, minutes[find(start.Add(-PeakLength)):i]))
-	}
-	return hours
-}
-
-func readMinutes(dir string, from, until time.Time) []*Record {
-	return sortByStart(minuteFiles.read(dir, from, until), true)
-}
-
-// sortByStart sorts records. Of those with the same start, it returns the sum or else the last.
-func sortByStart(records []*Record, addsUp bool) []*Record {
-	byStart := make(map[int64]*Record, len(records))
-	for _, r := range records {
-		if first := byStart[r.Start.Unix()]; first != nil && addsUp {
-			sum := &Record{Start: r.Start}
-			sum.Add(first)
-			sum.Add(r)
-			r = sum
-		}
-		byStart[r.Start.Unix()] = r
-	}
-	return slices.SortedFunc(maps.Values(byStart), func(a, b *Record) int { return a.Start.Compare(b.Start) })
 }
 
 // Steps returns the steps of the last StepRetention, oldest first. Callers must not change the
@@ -197,38 +163,4 @@ func (s *Store) Steps() []*Record {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Clone(s.steps)
-}
-
-// Minutes returns the minutes that begin from one time and before another, oldest first.
-func (s *Store) Minutes(from, until time.Time) []*Record {
-	s.diskMu.Lock()
-	defer s.diskMu.Unlock()
-	var records []*Record
-	if dir := s.dir(); dir != "" {
-		records = minuteFiles.read(dir, from, until)
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	inMemory := slices.Clone(s.unsaved)
-	if s.minute != nil {
-		current := &Record{Start: s.minute.Start}
-		current.Add(s.minute)
-		inMemory = append(inMemory, current)
-	}
-	isOutside := func(r *Record) bool { return r.Start.Before(from) || !r.Start.Before(until) }
-	return sortByStart(append(records, slices.DeleteFunc(inMemory, isOutside)...), true)
-}
-
-// Hours is like Minutes for hours. The last one may be unfinished.
-func (s *Store) Hours(from, until time.Time) []*Record {
-	var hours []*Record
-	if dir := s.dir(); dir != "" {
-		hours = sortByStart(hourFiles.read(dir, from, until), false)
-	}
-	from = from.Add(time.Hour - 1).Truncate(time.Hour)
-	if len(hours) > 0 {
-		from = hours[len(hours)-1].Start.Add(time.Hour)
-	}
-	end := until.Add(time.Hour - 1).Truncate(time.Hour)
-	return append(hours, sumMinutes(s.Minutes(from.Add(-PeakLength), end), from)...)
 }

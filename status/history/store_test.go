@@ -80,7 +80,7 @@ var equalRecords = cmp.Options{cmpopts.IgnoreUnexported(Host{}), cmpopts.EquateA
 
 func TestRecordSurvivesItsFrame(t *testing.T) {
 	want := withCosts(newRecord(epoch, time.Minute, 3, 2), 2)
-	if d := cmp.Diff([]*Record{want}, parseFrames(appendFrame(nil, want), epoch, epoch.Add(day)), equalRecords); d != "" {
+	if d := cmp.Diff([]*Record{want}, slices.Collect(parseFrames(appendFrame(nil, want), epoch, epoch.Add(day))), equalRecords); d != "" {
 		t.Error(d)
 	}
 }
@@ -89,7 +89,7 @@ func TestOnlyTheCostliestCommonKindsAreStored(t *testing.T) {
 	r := withCosts(newRecord(epoch, time.Minute, 1, 1), 40)
 	private := Kind{Farm: "web", Name: "/reset/abcdefg"}
 	r.Costs.Add(private, Cost{Pages: 3, Millis: 1e6})
-	got := parseFrames(appendFrame(nil, r), epoch, epoch.Add(day))[0].Costs
+	got := slices.Collect(parseFrames(appendFrame(nil, r), epoch, epoch.Add(day)))[0].Costs
 	named := slices.DeleteFunc(got.Sorted(), func(k Kind) bool { return k.Name == "" })
 	if want := r.Costs.Sorted()[1:][:maxStoredKinds]; !slices.Equal(named, want) || got.Total() != r.Costs.Total() {
 		t.Errorf("stored %v with %+v, want %v with %+v", named, got.Total(), want, r.Costs.Total())
@@ -98,7 +98,7 @@ func TestOnlyTheCostliestCommonKindsAreStored(t *testing.T) {
 
 // Every later release must read this file.
 func TestFormatOneStaysReadable(t *testing.T) {
-	got := newTestStore("testdata").Minutes(epoch, epoch.Add(day))
+	got := slices.Collect(newTestStore("testdata").Minutes(epoch, epoch.Add(day)))
 	if d := cmp.Diff([]*Record{newRecord(epoch, time.Minute, 2, 1)}, got, equalRecords); d != "" {
 		t.Error(d)
 	}
@@ -114,7 +114,7 @@ func TestTwoProcessesAddUp(t *testing.T) {
 	addMinutes(successor, epoch.Add(time.Hour), 2)
 	addMinutes(old, epoch.Add(time.Hour+2*time.Minute), 1) // it writes the hour again
 	s := newTestStore(dir)
-	minutes, hours := s.Minutes(epoch, epoch.Add(day)), s.Hours(epoch, epoch.Add(day))
+	minutes, hours := slices.Collect(s.Minutes(epoch, epoch.Add(day))), slices.Collect(s.Hours(epoch, epoch.Add(day)))
 	if len(minutes) != 63 || len(hours) != 2 || countPages(minutes) != 64*pagesPerStep || countPages(hours) != 64*pagesPerStep {
 		t.Errorf("got %d minutes with %d pages, and %d hours with %d", len(minutes), countPages(minutes), len(hours), countPages(hours))
 	}
@@ -133,7 +133,7 @@ func TestDamageCostsOnlyItsRecords(t *testing.T) {
 		"an append that was cut":    func(b []byte) []byte { return slices.Delete(b, 3*size+20, 4*size) },
 		"a last frame that was cut": func(b []byte) []byte { return b[:len(b)-1] },
 	} {
-		if got := parseFrames(damage(slices.Clone(file)), epoch, epoch.Add(day)); len(got) != 9 {
+		if got := slices.Collect(parseFrames(damage(slices.Clone(file)), epoch, epoch.Add(day))); len(got) != 9 {
 			t.Errorf("%s leaves %d of 10 records, want 9", name, len(got))
 		}
 	}
@@ -146,15 +146,15 @@ func TestMinutesWaitForAFullDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	addMinutes(s, epoch, maxUnsaved+5)
-	if since, err := s.Err(); err == nil || !since.Equal(epoch) || len(s.Minutes(epoch, epoch.Add(day))) != maxUnsaved {
-		t.Errorf("the error is %v since %v, and %d minutes are readable", err, since, len(s.Minutes(epoch, epoch.Add(day))))
+	if since, err := s.Err(); err == nil || !since.Equal(epoch) || len(slices.Collect(s.Minutes(epoch, epoch.Add(day)))) != maxUnsaved {
+		t.Errorf("the error is %v since %v, and %d minutes are readable", err, since, len(slices.Collect(s.Minutes(epoch, epoch.Add(day)))))
 	}
 	if err := os.Remove(file); err != nil {
 		t.Fatal(err)
 	}
 	s.Flush()
 	_, err := s.Err()
-	if saved := newTestStore(dir).Minutes(epoch, epoch.Add(day)); err != nil || len(saved) != maxUnsaved {
+	if saved := slices.Collect(newTestStore(dir).Minutes(epoch, epoch.Add(day))); err != nil || len(saved) != maxUnsaved {
 		t.Errorf("with room on the disk, %d minutes are saved: %v", len(saved), err)
 	}
 }
@@ -170,7 +170,7 @@ func TestClockThatJumpsLosesNoHistory(t *testing.T) {
 	}
 	addMinutes(s, epoch.AddDate(0, 0, 10), 1)
 	end := epoch.AddDate(0, 0, 11)
-	if minutes, hours := s.Minutes(epoch, end), s.Hours(epoch, end); len(minutes) != 11 || len(hours) != 11 {
+	if minutes, hours := slices.Collect(s.Minutes(epoch, end)), slices.Collect(s.Hours(epoch, end)); len(minutes) != 11 || len(hours) != 11 {
 		t.Errorf("%d minutes and %d hours are left of 11", len(minutes), len(hours))
 	}
 	if steps := s.Steps(); len(steps) != 1 {
@@ -188,7 +188,7 @@ func TestRetention(t *testing.T) {
 		now = now.Add(day)
 		addMinutes(s, now, 1)
 	}
-	minutes, hours := s.Minutes(epoch, now.Add(day)), s.Hours(epoch, now.Add(day))
+	minutes, hours := slices.Collect(s.Minutes(epoch, now.Add(day))), slices.Collect(s.Hours(epoch, now.Add(day)))
 	if age := now.Sub(minutes[0].Start); age != MinuteRetention {
 		t.Errorf("the oldest minute is %v old", age)
 	}
@@ -263,11 +263,11 @@ func TestHourKeepsAPeakAcrossItsStart(t *testing.T) {
 		s.Add(r)
 		s.save()
 	}
-	peaks := Peaks{}
-	for _, r := range s.Hours(epoch, epoch.Add(day)) {
+	peaks := new(PeakFinder)
+	for r := range s.Hours(epoch, epoch.Add(day)) {
 		peaks.AddHour(r)
 	}
-	if p := peaks["customer0"]; !p.Start.Equal(epoch.Add(55*time.Minute)) || math.Round(p.Work/p.Seconds) != 50 {
+	if p := peaks.Peaks["customer0"]; !p.Start.Equal(epoch.Add(55*time.Minute)) || math.Round(p.Work/p.Seconds) != 50 {
 		t.Errorf("the peak is %+v", p)
 	}
 }
@@ -292,12 +292,28 @@ func FuzzRecord(f *testing.F) {
 	f.Add(appendFrame(nil, newRecord(epoch, time.Minute, 2, 2)))
 	f.Add([]byte("\x01\x03web\x01\x01\x00\x01\x07\x01\x01\x00\x00\x01\x01\x00\x01\x64")) // the lists of a record
 	f.Fuzz(func(t *testing.T, b []byte) {
-		parseFrames(b, epoch, epoch.Add(day))
+		_ = slices.Collect(parseFrames(b, epoch, epoch.Add(day)))
 		d, r := decoder{b: b}, &Record{Start: epoch, Seconds: 60}
 		d.readEntries(r, map[string]string{})
-		again := parseFrames(appendFrame(nil, r), epoch, epoch.Add(day))
+		again := slices.Collect(parseFrames(appendFrame(nil, r), epoch, epoch.Add(day)))
 		if len(r.Hosts) > MaxHosts || len(r.Sites) > MaxSites || len(again) != 1 || len(again[0].Hosts) != len(r.Hosts) {
 			t.Errorf("%+v is read again as %+v", r, again)
 		}
 	})
+}
+
+func TestHostsThatRunNowDisplaceThoseThatLeft(t *testing.T) {
+	var sum Record
+	for generation := range 4 {
+		later := new(Record)
+		for i := range MaxHosts / 2 {
+			later.AddHost(fmt.Sprint(generation, "-", i), Host{Seconds: 1})
+		}
+		sum.Add(later)
+		for name := range later.Hosts {
+			if sum.Hosts[name].Seconds != 1 || len(sum.Hosts) > MaxHosts {
+				t.Fatalf("%s has %+v among %d hosts", name, sum.Hosts[name], len(sum.Hosts))
+			}
+		}
+	}
 }
