@@ -18,6 +18,16 @@ type capacityFit struct {
 	farSlowdown       float64 // recent mean of the slowdown far beyond the estimate
 	maxLevel          float64 // recent maximum of the concurrency
 	parallelism       float64 // recent maximum of the requests seen to run at once
+
+	// Fading sums over the responses beyond the estimate; see isConfirmed.
+	beyond, seenSlowdown, predictedSlowdown float64
+}
+
+// isConfirmed reports whether responses beyond the estimate have slowed down about as it predicts.
+// Until then it may be far too low, because it begins at the number of CPUs and rises only when tried.
+func (f *capacityFit) isConfirmed() bool {
+	const minSamples, minShare = 20, 0.7
+	return f.beyond >= minSamples && f.seenSlowdown >= minShare*f.predictedSlowdown
 }
 
 // add returns the estimate after a response that began at a concurrency of level, and overtook so
@@ -26,6 +36,11 @@ func (f *capacityFit) add(guess, level, overtaken, slowdown, weight float64) flo
 	// Far beyond the capacity, times follow the backlog and no longer show where it began.
 	// The quick responses among them must be ignored too, or they alone would raise the estimate.
 	f.estimate = cmp.Or(f.estimate, guess)
+	if slots := max(math.Round(f.estimate), 1); level > slots {
+		const keep = 0.99
+		f.beyond, f.seenSlowdown = keep*f.beyond+weight, keep*f.seenSlowdown+weight*slowdown
+		f.predictedSlowdown = keep*f.predictedSlowdown + weight*math.Log(level/slots)
+	}
 	if level > 2*f.estimate+1 {
 		f.farSlowdown += (slowdown - f.farSlowdown) * weight / 8
 		if slowdown > math.Ln2 || f.farSlowdown > math.Ln2/2 {

@@ -327,7 +327,8 @@ func (m *Meter) Read(s *node.Service, now time.Time) {
 	s.InFlight = m.inFlight
 	s.Busy = m.inFlight - m.queued
 	s.LoadDetail = node.LoadDetail{
-		Detailed: true, Learned: m.options.Learn, Outlier: m.health.IsOutlier(), Mix: m.health.StatusMix(),
+		Detailed: true, Learned: m.options.Learn, Confirmed: m.options.Learn && m.fit.isConfirmed(),
+		Outlier: m.health.IsOutlier(), Mix: m.health.StatusMix(),
 		Working: m.active(), Streams: m.waiting + m.sentPolls + m.tunnels, Queued: m.queued,
 	}
 	s.Full = m.options.Connections > 0 && s.Streams >= m.options.Connections

@@ -157,7 +157,8 @@
 // Type 6 is the [backhand/gossip/node.LoadDetail] of each farm block of its part, in their order.
 // It is omitted from a part that a single farm fills.
 //
-//	1  bit 0 entry is valid, bit 1 capacity is learned, bit 2 no free connection, bit 3 outlier
+//	1  bit 0 entry is valid, bit 1 capacity is learned, bit 2 no free connection, bit 3 outlier,
+//	   bit 4 the learned capacity is confirmed
 //	4  active requests
 //	4  open streams
 //	4  queued requests
@@ -199,6 +200,9 @@
 //	2  its share in use
 //	1  number of warnings; each has a mount point, flags (1; bit 0 means inodes), the share in
 //	   use (2), the free bytes or inodes (8), and the seconds until the disk is full (4)
+//	   only while requests wait for workers: the socket, string of at most 64 bytes
+//	2  the requests that wait there
+//	2  its busy workers; 0 if unknown
 //
 // Type 11 has running totals of pages, in at most 700 bytes and in any one part that has room. A
 // node with more of them announces them in rotation. For each [node.PageCount]:

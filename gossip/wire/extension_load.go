@@ -19,6 +19,7 @@ const (
 	learnedBit
 	fullBit
 	outlierBit
+	confirmedBit
 )
 
 // sizeOfLoad returns the size of the extension for these farms; 0 if it is not needed.
@@ -39,7 +40,7 @@ func appendLoad(b []byte, services []node.Service, limit int) []byte {
 	for i := range services {
 		d := &services[i].LoadDetail
 		b = append(b, bitIf(d.Detailed, detailedBit)|bitIf(d.Learned, learnedBit)|bitIf(d.Full, fullBit)|
-			bitIf(d.Outlier, outlierBit))
+			bitIf(d.Outlier, outlierBit)|bitIf(d.Confirmed, confirmedBit))
 		for _, count := range [...]int{d.Working, d.Streams, d.Queued} {
 			b = be.AppendUint32(b, uint32(min(max(count, 0), maxCount)))
 		}
@@ -55,7 +56,7 @@ func readLoad(r *reader, services []node.Service) {
 	for i := range services[:min(len(services), len(r.b)/loadDetailSize)] {
 		flags := r.u8()
 		d := node.LoadDetail{
-			Detailed: true, Learned: flags&learnedBit != 0, Full: flags&fullBit != 0,
+			Detailed: true, Learned: flags&learnedBit != 0, Confirmed: flags&confirmedBit != 0, Full: flags&fullBit != 0,
 			Outlier: flags&outlierBit != 0, Working: r.count(), Streams: r.count(), Queued: r.count(),
 		}
 		d.Mix.Failed, d.Mix.Rejected = float64(r.u16())/math.MaxUint16, float64(r.u16())/math.MaxUint16

@@ -31,6 +31,10 @@ func appendHostUse(dst [][]byte, first int, n *node.Node, cluster Hash, key uint
 		unit = ""
 	}
 	size := 4 + 4*2 + 1 + len(unit) + 2 + sizeOfDisk(&n.Stats.Disk)
+	socket := u.Pool.Socket[:min(len(u.Pool.Socket), node.MaxSocketName)]
+	if u.Pool.Waiting > 0 {
+		size += 1 + len(socket) + 2 + 2
+	}
 	dst, part := findOrAddPart(dst, first, 1+2+size, n, cluster, key)
 	if part == nil {
 		return dst
@@ -49,7 +53,14 @@ func appendHostUse(dst [][]byte, first int, n *node.Node, cluster Hash, key uint
 		checks = uint16(min(math.Round(u.Checks*coreScale), math.MaxUint16))
 	}
 	b = binary.BigEndian.AppendUint16(appendString(b, unit, maxUnitName), checks)
-	*part = appendDisk(b, &n.Stats.Disk)
+	b = appendDisk(b, &n.Stats.Disk)
+	if u.Pool.Waiting > 0 {
+		b = appendString(b, socket, node.MaxSocketName)
+		for _, count := range [...]int{u.Pool.Waiting, u.Pool.Workers} {
+			b = binary.BigEndian.AppendUint16(b, uint16(min(max(count, 0), math.MaxUint16)))
+		}
+	}
+	*part = b
 	return dst
 }
 
@@ -75,10 +86,14 @@ func (p *Parser) parseHostUse(r *reader, n *node.Node) {
 		u.Unit = unit
 	}
 	u.Checks = float64(r.u16()) / coreScale // 0 if it is missing, as from 1.10
+	n.Stats.Disk = p.readDisk(r)
+	pool := node.Pool{Socket: p.readString(r), Waiting: int(r.u16()), Workers: int(r.u16())}
+	if r.ok() && pool.Waiting > 0 && len(pool.Socket) <= node.MaxSocketName {
+		u.Pool = pool
+	}
 	if u.Cores > 0 {
 		n.Stats.Use = u
 	}
-	n.Stats.Disk = p.readDisk(r)
 }
 
 // isUnitName reports whether s has only the characters that systemd allows in the name of a unit.
