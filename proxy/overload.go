@@ -234,7 +234,7 @@ func overloadRemedy(s overload.Summary, site *site) string {
 	case s.HotURL() != "" && s.HasOneNetwork():
 		return "ban those clients if they are unwanted, or cache " + s.HotURL() + ` (see "Caching with nginx" in applications.md)`
 	case s.HotURL() != "" && site.hasCopies:
-		return "run backhand top for the whole URL, and backhand explain to see why it has no copy; if this lasts, add servers"
+		return "run backhand top --all for the whole URL, and backhand explain to see why it has no copy; if this lasts, add servers"
 	case s.HotURL() != "":
 		return "set keep_copies (backhand setup --keep-copies), so that the crowd gets a copy of " + s.HotURL() +
 			"; if this lasts, add servers"
@@ -243,5 +243,5 @@ func overloadRemedy(s overload.Summary, site *site) string {
 	case s.HasManyAddresses():
 		return "set proxy.reload_page = true, so that new visitors pass them, or add servers"
 	}
-	return "if this lasts, add servers, or find unwanted clients with backhand top and ban them"
+	return "if this lasts, add servers, or find unwanted clients with backhand top --all and ban them"
 }

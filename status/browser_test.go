@@ -131,6 +131,7 @@ func TestInABrowser(t *testing.T) {
 		"legibility": checkLegibility, "keyboard": checkKeyboard, "without script": checkWithoutScript, "stale data warning": checkStaleDataWarning,
 		"history": checkHistory, "timeline": checkTimeline, "focus": checkFocus, "pause": checkPause, "reloads without script": checkReloadsWithoutScript,
 		"long names": checkLongNames, "layout": checkLayout, "panels": checkPanels, "links to other agents": checkPeerLinks,
+		"long periods": checkLongPeriods, "explanations": checkExplanations,
 	} {
 		t.Run(name, func(t *testing.T) {
 			ctx, end := chromedp.NewContext(ctx)
@@ -218,6 +219,7 @@ func checkWithoutScript(b tab) {
 	b.waitUntil(`$("#one").textContent.includes("returns 500")`)
 	b.press(`[name=url]`, "/cart"+kb.Enter)
 	b.waitUntil(`$("#because").textContent.includes("/cart") && $("#one") && $("#found").textContent === "4 found"`)
+	b.waitUntil(`$("#because").getBoundingClientRect().top < innerHeight`)
 }
 
 // checkStaleDataWarning checks that the page warns of stale data when the browser can no longer get

@@ -69,10 +69,55 @@ func checkTimeline(b tab) {
 	}`))
 	b.run(chromedp.MouseClickXY(middle[0], middle[1]))
 	b.waitUntil(`$("#past")?.textContent.includes("A page took 5.0 s") && $(".watched .why") && location.search.includes("when=")`)
+	b.run(chromedp.Evaluate[chromedp.Void]("scrollTo(0, document.body.scrollHeight)"))
+	b.want(`document.title.startsWith("The past") && !$("#paused").checkVisibility() && !$("#problems, #one, #findings")`)
+	b.want(`(({ x, y }) => document.elementFromPoint(x + 9, y + 9))($("#past h1").getBoundingClientRect()) === $("#past h1")`)
 	b.press(`#past a:last-child`, kb.Enter)
-	b.waitUntil(`!$("#past") && !$(".watched .why")`)
+	b.waitUntil(`!$("#past") && !$(".watched .why") && document.title.startsWith("Healthy")`)
+	b.press(`#timeline li[id^=slow] a`, kb.Enter)
+	b.waitUntil(`$("#past") && document.activeElement.matches("#timeline li[id^=slow] a")`)
+	b.press(`#past a:last-child`, kb.Enter)
+	b.waitUntil(`!$("#past")`)
 	b.press(`#timeline a[href="?period=30d"]`, kb.Enter)
 	b.waitUntil(`$('#timeline a[aria-current]').textContent === "30 days" && $(".marks .slow")`)
+}
+
+// checkLongPeriods clicks the frame of a spell that is shorter than a point, in a day and in a month.
+func checkLongPeriods(b tab) {
+	s := newSlowNight()
+	s.Now = s.Now.Add(20 * time.Hour) // the agent was stopped meanwhile
+	url := servePage(s.Advance(60), b.t, nil)
+	for _, period := range []string{"24h", "30d"} {
+		b.open(1280, url+"?period="+period)
+		b.want(`$("#timeline h2").textContent.includes("slow once, for 2 min") && $$(".ticks text").length > 1`)
+		for _, edge := range []string{"box.left + 2", "box.right - 2"} {
+			at := b.get(chromedp.Evaluate[[2]float64](`{
+				const frame = document.querySelector(".marks .slow");
+				frame.scrollIntoView({ block: "center" });
+				const box = frame.getBoundingClientRect();
+				[` + edge + `, box.y + box.height / 2];
+			}`))
+			b.run(chromedp.MouseClickXY(at[0], at[1]))
+			b.waitUntil(`$("#past")?.textContent.includes("A page took 5.0 s")`)
+			b.press(`#past a:last-child`, kb.Enter)
+			b.waitUntil(`!$("#past")`)
+		}
+	}
+}
+
+func checkExplanations(b tab) {
+	b.open(1280, servePage(status.NewTwoSiteCluster(), b.t, nil)+"?farm=wiki")
+	b.press(`#explain [name=url]`, "/edit"+kb.Enter)
+	const isFirst = `$("#because code")?.textContent === "wiki.example.com/edit" && $("#explain [name=url]").value === "/edit"`
+	b.waitUntil(isFirst)
+	b.press(`#explain [name=url]`, strings.Repeat(kb.Backspace, len("/edit"))+"Https://WWW.example.com/cart"+kb.Enter)
+	b.waitUntil(`$("#because code").textContent === "www.example.com/cart"`)
+	b.run(chromedp.Evaluate[chromedp.Void]("history.back()"))
+	b.waitUntil(isFirst)
+	b.press(`#tools a[href*="refresh=0"]`, kb.Enter)
+	b.waitUntil(`$("#paused").checkVisibility()`)
+	b.press(`#paused a`, kb.Enter)
+	b.waitUntil(`!$("#paused").checkVisibility() && ` + isFirst)
 }
 
 func checkFocus(b tab) {
@@ -100,13 +145,19 @@ func checkFocus(b tab) {
 }
 
 func checkPause(b tab) {
-	b.open(1280, servePage(status.NewSimCluster(3), b.t, nil))
+	var isStopped atomic.Bool
+	b.open(1280, servePage(status.NewSimCluster(3), b.t, func(http.ResponseWriter, *http.Request) bool { return isStopped.Load() }))
 	b.press(`#tools a[href="?refresh=0"]`, kb.Enter)
 	b.waitUntil(`$("#paused").checkVisibility() && (window.pausedAt ??= Date.now()) < Date.now() - 4000`)
 	const isCalm = `getComputedStyle($("#old")).visibility === "hidden" && $("h1").innerText.startsWith("Healthy") && document.title.startsWith("Healthy")`
 	b.want(isCalm)
 	b.press(`#paused a`, kb.Enter)
 	b.waitUntil(`!$("#paused").checkVisibility() && ` + isCalm)
+	b.press(`#tools a[href="?refresh=0"]`, kb.Enter)
+	b.waitUntil(`$("#paused").checkVisibility()`)
+	isStopped.Store(true)
+	b.press(`#paused a`, kb.Enter)
+	b.waitUntil(showsNoDataWarning)
 }
 
 func checkReloadsWithoutScript(b tab) {

@@ -16,7 +16,7 @@ import (
 type Costs struct {
 	Seconds float64    `json:"seconds"` // that the servers have worked
 	Kinds   []KindCost `json:"kinds"`   // the costliest first, and then the others together
-	// ReleasedAt is the start of the last release, or zero if no kind is known from before it.
+	// ReleasedAt is the start of the last release from before which a kind is known, or zero.
 	ReleasedAt time.Time `json:"released_at,omitzero"`
 	Version    string    `json:"version,omitempty"` // of that release
 }
@@ -29,9 +29,10 @@ type KindCost struct {
 	Share     float64 `json:"share"` // of the servers' time
 	Pages     uint64  `json:"pages"`
 	PageShare float64 `json:"page_share"`
-	// Mean leaves out the part of the period before the last release.
+	// With MeanBefore, Mean leaves out the part of the period before the last release of its farm.
 	Mean       float64 `json:"mean_seconds"`
 	MeanBefore float64 `json:"mean_before_seconds,omitempty"`
+	Version    string  `json:"version,omitempty"` // of that release
 	SlowHost   string  `json:"slow_host,omitempty"`
 	SlowFactor float64 `json:"slow_factor,omitempty"` // its mean divided by that of the others
 }
@@ -52,8 +53,11 @@ func (k KindCost) DescribeSlowHost() string {
 	return ShortenName(k.SlowHost) + ", " + strconv.FormatFloat(k.SlowFactor, 'f', 1, 64) + " times"
 }
 
-// ReleaseName returns the version of the last release, or a name for one without.
-func (c Costs) ReleaseName() string { return cmp.Or(c.Version, "the release") }
+// ReleaseName returns the version of the kind's last release, or a name for one without.
+func (k KindCost) ReleaseName() string { return cmp.Or(k.Version, "the release") }
+
+// HasOnlyOthers reports whether there are pages, but no kind that may be shown.
+func (c Costs) HasOnlyOthers() bool { return len(c.Kinds) == 1 && c.Kinds[0].Name == "" }
 
 // labelKind puts the site of a kind before its path.
 func labelKind(k history.Kind) string {
@@ -109,7 +113,7 @@ func (h *History) listLatestRecords(from, now time.Time) []*history.Record {
 	if !from.Before(until) {
 		return steps
 	}
-	return append(h.findStore().Minutes(from, until), steps...)
+	return append(slices.Collect(h.findStore().Minutes(from, until)), steps...)
 }
 
 // sumCosts adds up the records that begin at or after from, for a farm or all if that is "".
@@ -124,66 +128,120 @@ func sumCosts(records []*history.Record, from time.Time, farm string) (sum histo
 	return sum
 }
 
-// findLastRelease returns the entry of the latest release that the minutes still cover, and the end
-// of the one before it. Either may be zero.
-func (t *Timeline) findLastRelease(info *Info, farm string, now time.Time) (last Entry, previousEnd time.Time) {
-	all := Timeline{Hosts: t.Hosts}
-	all.addEvents(info.listEvents(now.Add(-history.MinuteRetention), now), farm)
-	for _, e := range all.Entries {
-		if e.Kind == EntryRelease && len(e.Hosts) > 0 {
-			last, previousEnd = e, last.Until
+// MeansBeforeRelease returns the usual seconds of the kinds of pages before the last release of a
+// farm, as its table shows them. It may wait for the disk.
+func MeansBeforeRelease(info Info, farm string, now time.Time) map[history.Kind]float64 {
+	events, means := info.listEvents(now.Add(-history.MinuteRetention), now), map[history.Kind]float64{}
+	for kind, c := range info.History.sumCostsBefore(findLastReleases(events, now).of(farm), farm, events, now) {
+		if c.Pages >= minMeanPages {
+			means[kind] = c.Millis / c.Pages / 1000
 		}
 	}
-	return last, previousEnd
+	return means
 }
 
-// addCosts sets t.Costs from the records of its period. t.Hosts must be set.
-func (t *Timeline) addCosts(info *Info, q TimelineQuery, records []*history.Record, now time.Time) {
-	if t.Step == history.Step.Seconds() {
-		records = info.History.listLatestRecords(t.From, now)
+// sumCostsBefore returns the costs of a farm before a release, without the times of its trouble. h
+// may be nil.
+func (h *History) sumCostsBefore(release lastRelease, farm string, events []Event, now time.Time) history.Costs {
+	const lag = 15 * time.Second // costs arrive in notes
+	if release.At.IsZero() {
+		return nil
 	}
-	sum := sumCosts(records, t.From, q.Farm)
-	var before, since history.Costs
-	release, previousEnd := t.findLastRelease(info, q.Farm, now)
-	if !release.At.IsZero() && len(sum) > 0 {
-		from := slices.MaxFunc([]time.Time{release.At.Add(-beforeRelease), previousEnd}, time.Time.Compare)
-		before = sumCosts(info.History.listRecordsBetween(from, release.At, now), from, q.Farm)
-		end := cmp.Or(release.Until, release.At)
-		if now.Sub(end) < beforeRelease && end.After(t.From) { // the period may have only hours
-			records = info.History.listRecordsBetween(end, now.Add(time.Minute), now)
-		}
-		since = sumCosts(records, slices.MaxFunc([]time.Time{end, t.From}, time.Time.Compare), q.Farm)
-	}
+	from := slices.MaxFunc([]time.Time{release.At.Add(-beforeRelease), release.previousEnd}, time.Time.Compare)
+	troubles := slices.DeleteFunc(EventsSince(events, from.Add(-lag)), func(e Event) bool {
+		return e.Farm != farm || !e.At.Before(release.At) || (e.State != EventStateSlow && e.State != eventStateOverload && outageClauses[e.State] == "")
+	})
+	return sumCosts(slices.DeleteFunc(h.listRecordsBetween(from, release.At, now), func(r *history.Record) bool {
+		end := r.Start.Add(max(time.Duration(r.Seconds*float64(time.Second)), history.Step))
+		return slices.ContainsFunc(troubles, func(e Event) bool { return e.At.Before(end) && cmp.Or(e.Until, now).Add(lag).After(r.Start) })
+	}), from, farm)
+}
 
-	rename := chooseSiteNames(sum)
-	sum, before, since = rename(sum).Leading(cmp.Or(q.Kinds, defaultKinds), q.WithRareKinds), rename(before), rename(since)
-	total := sum.Total()
-	t.Costs = Costs{Seconds: total.Millis / 1000, Kinds: []KindCost{}}
-	kinds := sum.Sorted()
-	if i := slices.Index(kinds, history.Kind{}); i >= 0 {
-		kinds = append(slices.Delete(kinds, i, i+1), history.Kind{})
+// sumReleaseCosts returns the costs of the farms of some kinds before their last releases, and since.
+func (t *Timeline) sumReleaseCosts(h *History, r *timelineReader, kinds history.Costs, events []Event, now time.Time) (before, since history.Costs) {
+	farms := map[string]bool{}
+	for kind := range kinds {
+		release := r.releases.of(kind.Farm)
+		if farms[kind.Farm] || kind.Name == "" || release.At.IsZero() {
+			continue
+		}
+		farms[kind.Farm] = true
+		before.AddAll(h.sumCostsBefore(release, kind.Farm, events, now))
+		records := []*history.Record{{Start: now, Costs: r.sinceRelease}}
+		from := slices.MaxFunc([]time.Time{release.end(), t.From}, time.Time.Compare)
+		if until := cmp.Or(r.q.Until, now.Add(time.Minute)); until.Sub(from) < beforeRelease { // the period may have only hours
+			records = h.listRecordsBetween(from, until, now)
+		}
+		since.AddAll(sumCosts(records, from, kind.Farm))
 	}
-	for _, kind := range kinds {
-		c := sum[kind]
-		k := KindCost{
+	return before, since
+}
+
+// addCosts sets t.Costs from the records that r has read. h may be nil. t.Entries must be set.
+func (t *Timeline) addCosts(h *History, r *timelineReader, events []Event, now time.Time) {
+	sum, q := r.total.Costs, r.q
+	if r.step == history.Step && q.Until.IsZero() {
+		sum = sumCosts(h.listLatestRecords(t.From, now), t.From, q.Farm)
+	}
+	maps.DeleteFunc(sum, func(k history.Kind, _ history.Cost) bool {
+		return q.Site != "" && (!r.hasFarm(k.Farm) || (k.Site != "" && !q.hasSite(history.Site{Farm: k.Farm, Name: k.Site})))
+	})
+	limit := cmp.Or(q.Kinds, defaultKinds)
+	before, since := t.sumReleaseCosts(h, r, sum.Leading(2*limit, q.WithRareKinds), events, now)
+	rename := chooseSiteNames(sum)
+	sum, before, since = rename(sum).Leading(limit, q.WithRareKinds), rename(before), rename(since)
+	total, others := sum.Total(), history.Cost{}
+	t.Costs = Costs{Seconds: total.Millis / 1000, Kinds: []KindCost{}}
+	newRow := func(kind history.Kind, c history.Cost) KindCost {
+		return KindCost{
 			Name: kind.Name, Site: kind.Site, Share: FiniteOrZero(c.Millis / total.Millis), Pages: uint64(c.Pages),
 			PageShare: FiniteOrZero(c.Pages / total.Pages), Mean: FiniteOrZero(c.Millis / c.Pages / 1000),
 		}
+	}
+	explained := map[string]bool{} // the farms whose spell has its figures
+	for _, kind := range sum.Sorted() {
+		c := sum[kind]
+		if kind.Name == "" {
+			others.Add(c)
+			continue
+		}
+		k := newRow(kind, c)
 		if c.SlowHost != "" && c.SlowPages >= minSlowHostShare*c.Pages {
 			k.SlowHost, k.SlowFactor = c.SlowHost, FiniteOrZero(c.SlowFactors/c.SlowPages)
 		}
-		if b, s := before[kind], since[kind]; kind.Name != "" && min(b.Pages, s.Pages) >= minMeanPages {
-			k.Mean, k.MeanBefore = s.Millis/s.Pages/1000, b.Millis/b.Pages/1000
-			t.Costs.ReleasedAt, t.Costs.Version = release.At, human.Printable(release.Version)
+		if b, s, release := before[kind], since[kind], r.releases.of(kind.Farm); min(b.Pages, s.Pages) >= minMeanPages {
+			k.Mean, k.MeanBefore, k.Version = s.Millis/s.Pages/1000, b.Millis/b.Pages/1000, human.Printable(release.Version)
+			if release.At.After(t.Costs.ReleasedAt) {
+				t.Costs.ReleasedAt, t.Costs.Version = release.At, k.Version
+			}
+			explained[kind.Farm] = explained[kind.Farm] || t.addTimeBefore(k, kind.Farm, release.At)
 		}
 		t.Costs.Kinds = append(t.Costs.Kinds, k)
 	}
+	if others.Pages > 0 {
+		t.Costs.Kinds = append(t.Costs.Kinds, newRow(history.Kind{}, others))
+	}
+}
+
+// addTimeBefore names a kind in the slow spells that its release has caused, and reports whether it
+// has become slow enough for that.
+func (t *Timeline) addTimeBefore(k KindCost, farm string, releasedAt time.Time) bool {
+	const minFactor = 1.5
+	if k.Mean < minFactor*k.MeanBefore {
+		return false
+	}
+	for i := range t.Entries {
+		if e := &t.Entries[i]; e.Kind == EntrySlow && e.Diagnosis == DiagnosisRelease && e.Farm == farm && t.end(*e).After(releasedAt) {
+			e.Text += " Before it, " + k.Label() + " took " + FormatLatency(k.MeanBefore) + "."
+		}
+	}
+	return true
 }
 
 // listRecordsBetween returns the shortest records that lie between two times. h may be nil.
 func (h *History) listRecordsBetween(from, until, now time.Time) []*history.Record {
 	if now.Sub(until) > history.StepRetention-time.Minute || (now.Sub(from) > history.StepRetention && until.After(now)) {
-		return h.findStore().Minutes(from, until.Truncate(time.Minute))
+		return slices.Collect(h.findStore().Minutes(from, until.Truncate(time.Minute)))
 	}
 	return slices.DeleteFunc(h.listLatestRecords(from, now), func(r *history.Record) bool { return r.Start.Add(history.Step).After(until) })
 }
@@ -210,7 +268,7 @@ func chooseSiteNames(all history.Costs) func(history.Costs) history.Costs {
 			case len(names) == 1:
 				k.Site = names[0]
 			}
-			renamed.Add(history.Kind{Site: k.Site, Name: k.Name}, c)
+			renamed.Add(k, c)
 		}
 		return renamed
 	}

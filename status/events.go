@@ -21,20 +21,24 @@ type Event struct {
 	Member string    `json:"member,omitempty"`
 	Farm   string    `json:"farm,omitempty"`
 	// State is a [State], "failing", "errors", "hanging", "slow", "overload", "denied", "handshake", "maintenance",
-	// "joined", "loaded" (by other work), or an action such as "drain" or "reload".
+	// "joined", "loaded" (by other work), "pool", or an action such as "drain" or "reload".
 	State string `json:"state"`
 	Why   string `json:"why,omitempty"`
 	Who   string `json:"who,omitempty"` // the operator, if any: "root@www1"
 	// Diagnosis is that of the banner during most of an outage or a slow spell; see [Cause].
 	Diagnosis string `json:"diagnosis,omitempty"`
+	// Sites and Hosts are the first of those that it has affected, as far as that is known.
+	Sites []string `json:"sites,omitempty"`
+	Hosts []string `json:"hosts,omitempty"`
 	// EndUnknown is set if the agent stopped during the event. Until is then the last time at which
 	// the event is known to have been ongoing.
 	EndUnknown bool `json:"end_unknown,omitempty"`
 }
 
 const (
-	maxEvents    = 200
-	maxEventText = 255 // characters per string field
+	maxEvents     = 200
+	maxEventNames = 8   // of sites, and of hosts
+	maxEventText  = 255 // characters per string field
 )
 
 // eventLog holds the last maxEvents events, oldest first.
@@ -60,7 +64,7 @@ func (l *eventLog) insert(e Event) *Event {
 	if len(l.list) == maxEvents {
 		// A flapping member must not evict ongoing events or operator actions, nor batch jobs outages.
 		older := l.list[:maxEvents/2]
-		i := slices.IndexFunc(older, func(e *Event) bool { return e.State == eventStateLoaded })
+		i := slices.IndexFunc(older, func(e *Event) bool { return e.State == eventStateLoaded || e.State == eventStatePool })
 		if i < 0 {
 			i = max(0, slices.IndexFunc(older, func(e *Event) bool { return !e.Until.IsZero() && !e.EndUnknown && e.Who == "" }))
 		}
@@ -95,10 +99,14 @@ func (l *eventLog) begin(e Event, now time.Time) *Event {
 	return l.add(e)
 }
 
-// explain changes the reason and the diagnosis of an event.
-func (l *eventLog) explain(e *Event, why, diagnosis string) {
-	if why = cleanEventText(why); why != e.Why || diagnosis != e.Diagnosis {
-		e.Why, e.Diagnosis = why, diagnosis
+// explain changes the reason of an event, its diagnosis and the sites that it affects.
+func (l *eventLog) explain(e *Event, why string, d diagnosis, sites []string) {
+	first := func(names []string) []string {
+		return sanitizeAll(slices.DeleteFunc(slices.Clone(names[:min(len(names), maxEventNames)]), func(name string) bool { return name == "" }))
+	}
+	why, sites, hosts := cleanEventText(why), first(sites), first(d.hosts)
+	if why != e.Why || d.code != e.Diagnosis || !slices.Equal(sites, e.Sites) || !slices.Equal(hosts, e.Hosts) {
+		e.Why, e.Diagnosis, e.Sites, e.Hosts = why, d.code, sites, hosts
 		l.publish(e)
 	}
 }
@@ -295,12 +303,28 @@ type outageEvent struct {
 	leading leadingDiagnosis
 }
 
-// describe returns the reason for an event that has a diagnosis.
-func (e *outageEvent) describe() string {
-	if hosts := e.leading.hosts; len(hosts) > 0 && e.leading.code == diagnosisHost {
-		return human.List(hosts, MaxNamedMembers) + ": " + e.what
+// update adds a sample of the event's farm.
+func (e *outageEvent) update(log *eventLog, f *farmStatus) {
+	if f.diagnosis.isKnown() {
+		e.leading.vote(f.diagnosis, sampleInterval.Seconds())
 	}
-	return e.Farm + ": " + e.what + e.leading.account
+	why, sites := e.Why, e.Sites
+	switch d := e.leading; {
+	case len(d.hosts) > 0:
+		why = human.List(d.hosts, MaxNamedMembers) + ": " + e.what
+	case d.code != "":
+		why = e.Farm + ": " + e.what + d.account
+	}
+	if f.pages != nil { // it may take a few failures to tell which sites have them
+		for _, s := range f.problemSites() {
+			sites = slices.Compact(slices.Sorted(slices.Values(append(slices.Clip(sites), s.Label()))))
+		}
+	}
+	d := e.leading.diagnosis
+	if d.code == "" { // an earlier process may have had one
+		d.code, d.hosts = e.Diagnosis, e.Hosts
+	}
+	log.explain(e.Event, why, d, sites)
 }
 
 // recordOutages keeps an event open for each farm while its clients fail, and during maintenance.
@@ -322,9 +346,8 @@ func (h *History) recordOutages(cs *clusterStatus) {
 			}
 			h.outages[c.causeKey] = &outageEvent{Event: h.events.begin(e, now), what: c.What}
 		}
-		if e, f := h.outages[c.causeKey], cs.farmOf(c); e != nil && f != nil && f.diagnosis.isKnown() {
-			e.leading.vote(f.diagnosis, sampleInterval.Seconds())
-			h.events.explain(e.Event, e.describe(), e.leading.code)
+		if e, f := h.outages[c.causeKey], cs.farmOf(c); e != nil && f != nil {
+			e.update(&h.events, f)
 		}
 	}
 	for key, e := range h.outages {

@@ -83,8 +83,11 @@ func MergeDeploySteps(events []Event) (merged []Event) {
 }
 
 // beginsDeployment reports whether step belongs to another deployment than the previous step. A
-// host returns to service once for each of its farms.
+// host returns to service once for each of its farms, and fails after that if its release is bad.
 func beginsDeployment(previous, step string) bool {
+	if step == stepFailed && (previous == stepReturned || previous == stepInPlace) {
+		return false
+	}
 	return previous == stepSkipped || previous == stepInPlace || (previous == stepFailed && step != "") ||
 		(previous == stepReturned && step != stepReturned)
 }

@@ -1,6 +1,7 @@
 package status
 
 import (
+	"reflect"
 	"testing"
 	"time"
 
@@ -26,7 +27,7 @@ func TestEventWithTheSameStartContinues(t *testing.T) {
 	e := Event{ID: 1, At: Now.Add(-2 * time.Hour), Member: "app1", State: "off"}
 	old := l.insert(e)
 	old.Until, old.EndUnknown = Now.Add(-time.Hour), true
-	if got := l.begin(e, Now); *got != e {
+	if got := l.begin(e, Now); !reflect.DeepEqual(*got, e) {
 		t.Errorf("got %+v", got)
 	}
 }

@@ -88,7 +88,7 @@ func (cs *clusterStatus) explainCauses(f *farmStatus, causes []trackedCause) {
 	if d := f.diagnosis; d.code != "" {
 		c := &causes[lead]
 		c.Diagnosis = d.code
-		c.Explanation = d.explanation
+		c.Explanation = d.explanation + cs.describeFullPool(f, d)
 		c.Remedy = d.remedy
 		if d.code == diagnosisShared || d.code == diagnosisUnclear {
 			c.Explanation += cs.describeWatchedWork()
@@ -119,7 +119,7 @@ var firstSteps = map[causeKind]string{
 	causeFailedRequests: "run backhand errors to list the failed requests",
 	causeHangingFarm:    "run backhand top --now to see which pages wait",
 	causeStalledFarm:    "run backhand top if this lasts",
-	causeNearCapacity:   "run backhand top to see whose requests these are",
+	causeNearCapacity:   "run backhand top --all to see whose requests these are",
 	causeSlowFarm:       "run backhand top to see which pages are slow",
 }
 

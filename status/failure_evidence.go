@@ -169,7 +169,7 @@ func (cs *clusterStatus) collectFailureEvidence(f *farmStatus) evidence {
 		e.symptom, e.missing, e.isShared = symptomQueued, f.findMissingMembers(p.onset.at), true
 	case queue == nil && f.rejectsChecks() && (!f.hasOutage() || strings.HasPrefix(f.pages.Reason, "4")):
 	case mayBeLoad:
-		e.doubt.explanation = fmt.Sprintf("%s; requests have risen %s, and backhand top shows whose", unclearCause, describeRise(p.onset.usualRate, rate))
+		e.doubt.explanation = fmt.Sprintf("%s; requests have risen %s, and backhand top --all shows whose", unclearCause, describeRise(p.onset.usualRate, rate))
 	case noneServes && len(m.failing)-m.cutOff >= min(2, len(m.all)-m.cutOff):
 		e.isShared = true
 	case hitsPages && cs.now.Sub(p.onset.at) >= minUnclearAge && cs.now.Sub(p.diagnosedAt) >= minUnclearAge:

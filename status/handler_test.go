@@ -35,7 +35,7 @@ func TestEndpoints(t *testing.T) {
 		kind, has    string
 	}{
 		{"GET", "/backhand/", 200, "text/html; charset=utf-8", "<h1>"},
-		{"GET", "/backhand/?refresh=5", 200, "text/html; charset=utf-8", `http-equiv="refresh" content="5; url=?refresh=5"`},
+		{"GET", "/backhand/?refresh=5", 200, "text/html; charset=utf-8", `http-equiv="refresh" content="5; url=./?refresh=5"`},
 		{"GET", "/backhand/view.json", 200, "application/json", `"cluster": "web"`},
 		{"GET", "/backhand/metrics", 200, "text/plain; charset=utf-8", "figures"},
 		{"GET", "/backhand/live", 200, "text/plain; charset=utf-8", "live"},

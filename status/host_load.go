@@ -32,6 +32,8 @@ type hostHistory struct {
 	cpu          slidingWindow // the share of the CPUs in use
 	requestCPUs  slidingWindow // see CountRequestCPUs
 
+	pool poolHistory
+
 	hasOtherWork bool
 	otherWorkAt  time.Time // when other work last began or ended
 	job          job
@@ -58,12 +60,15 @@ func (h *History) recordHosts(cs *clusterStatus) {
 		}
 		p.lastSampleAt = cs.now
 		p.recordLoad(s, cs.snapshot.OtherWork(n.ID).Share)
+		p.recordPool(&h.events, s, cs.now)
 		p.recordOtherWork(&h.events, n.Name, cs.snapshot.OtherWork(n.ID), cs.now)
 	}
 	maps.DeleteFunc(h.hosts, func(_ node.ID, p *hostHistory) bool {
 		isGone := !p.lastSampleAt.Equal(cs.now)
-		if isGone && p.openEvent != nil {
-			h.events.setEnd(p.openEvent, cs.now)
+		for _, e := range []*Event{p.openEvent, p.pool.event} {
+			if isGone && e != nil && e.Until.IsZero() {
+				h.events.setEnd(e, cs.now)
+			}
 		}
 		return isGone
 	})

@@ -35,6 +35,7 @@ type memberStatus struct {
 
 	requestRate, errorRate float64  // per second, over rateWindow
 	utilization            *float64 // nil if unknown
+	mostUtilization        *float64 // likewise; it takes each open request for work
 	health                 node.Health
 	isStalled              bool // see node.Member.IsStalled
 	isDead                 bool // by its health, it serves no page
@@ -87,8 +88,8 @@ func (e memberEntry) announcedLoad() memberLoad {
 	}
 	w := memberLoad{requestRate: FiniteOrZero(s.Arrivals), errorRate: FiniteOrZero(s.Errors), busySlots: FiniteOrZero(s.Average)}
 	if s.Mu > 0 && s.Completions > 0 {
-		// Requests that are queued or wait for a slow client do not occupy a slot.
-		w.busySlots = min(w.busySlots, FiniteOrZero(s.Arrivals/s.Mu))
+		// Requests that are queued do not occupy a slot. One beat has too few arrivals to tell more.
+		w.busySlots = min(w.busySlots, max(FiniteOrZero(s.Arrivals/s.Mu), FiniteOrZero(s.Slots)))
 	}
 	return w
 }
@@ -133,6 +134,10 @@ func (m *memberStatus) computeCondition(now time.Time) {
 	}
 	m.requestRate = w.requestRate
 	m.errorRate = w.errorRate
+	m.mostUtilization = m.utilizationFor(w.busySlots)
+	if s := m.member.Service; m.member.Answers() && s.Mu > 0 && m.history.hasJustCompleted(now) {
+		w.busySlots = min(w.busySlots, FiniteOrZero(w.requestRate/s.Mu)) // the others have waited
+	}
 	m.utilization = m.utilizationFor(w.busySlots)
 	switch state := m.state(); {
 	case state == Draining, state == Leaving, state == Left, state == Off:
@@ -147,6 +152,11 @@ func (m *memberStatus) computeCondition(now time.Time) {
 		m.condition = Well
 	}
 	m.conditionSince = m.conditionStart(now)
+}
+
+// hasJustCompleted reports whether the member has completed a request lately. p may be nil.
+func (p *memberHistory) hasJustCompleted(now time.Time) bool {
+	return p == nil || now.Sub(p.completedAt) < rateWindow/2
 }
 
 // hasOnlyOldEvidence reports whether all that speaks against the member is from an outage, its own

@@ -55,7 +55,7 @@ func (p *farmHistory) recordQueue(cs *clusterStatus, f *farmStatus) {
 		q.event = events.begin(Event{At: q.since, Farm: human.Printable(f.name), State: eventStateOverload, Why: why, Diagnosis: diagnosisOverload}, cs.now)
 		return
 	}
-	events.explain(q.event, why, diagnosisOverload)
+	events.explain(q.event, why, diagnosis{code: diagnosisOverload}, nil)
 }
 
 // end ends the event, if there is one.

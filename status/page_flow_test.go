@@ -53,7 +53,7 @@ func TestMapShowsEachHostOnce(t *testing.T) {
 	s.Silent["www5"] = true
 	const idle = " · load 0.50 · CPU 7% · memory 25%"
 	if d := cmp.Diff([]string{
-		"lb this host holds 10.58.4.100 60/s" + idle,
+		"lb this host holds 10.58.4.100 100/s" + idle,
 		"lb2 standby 0/s" + idle,
 		"33% www1 wiki.example.com v1 down www.example.com v2 requests use 25% free 75% 20/s" + idle +
 			" Down for wiki.example.com since 21:33:46: its web server fails.",

@@ -247,7 +247,7 @@ func TestRefreshForBrowsersWithoutScript(t *testing.T) {
 		_, got, _ := strings.Cut(string(page), `<noscript><meta http-equiv="refresh" content="`)
 		got, _, _ = strings.Cut(got, `"`)
 		got, to, _ := strings.Cut(got, "; url=")
-		if got != want || (got != "" && !strings.HasPrefix(to, "?")) || strings.Contains(to, "evil") {
+		if got != want || (got != "" && !strings.HasPrefix(to, "./")) || strings.Contains(to, "evil") {
 			t.Errorf("?refresh=%s is %q, want %q", query, got, want)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 
 // Past is the cluster as it was during the shortest record that holds a moment.
 type Past struct {
-	From, Until time.Time
+	From, Until time.Time // in a gap, as far as it reaches within a day
 	// Rows has a row for each host and farm, with the values that the history holds. It is empty
 	// in a gap.
 	Rows     []Row
@@ -23,30 +23,85 @@ type Past struct {
 }
 
 // FindPast returns the past at a moment, for a farm or all if that is "". It may wait for the disk.
-// h may be nil.
-func (h *History) FindPast(at time.Time, farm string) Past {
-	store, length := h.findStore(), history.Step
+func FindPast(info Info, at time.Time, farm string, now time.Time) Past {
+	store, length := info.History.findStore(), history.Step
 	records := slices.DeleteFunc(store.Steps(), func(r *history.Record) bool { return !r.Start.Equal(at.Truncate(length)) })
 	if len(records) == 0 {
 		length = time.Minute
-		records = store.Minutes(at.Truncate(length), at.Truncate(length).Add(length))
+		records = slices.Collect(store.Minutes(at.Truncate(length), at.Truncate(length).Add(length)))
 	}
-	if len(records) == 0 && len(store.Minutes(at.Add(-24*time.Hour), at)) == 0 { // otherwise it is a gap
+	if len(records) == 0 && now.Sub(at) > history.MinuteRetention {
 		length = time.Hour
-		records = store.Hours(at.Truncate(length), at.Truncate(length).Add(length))
+		records = slices.Collect(store.Hours(at.Truncate(length), at.Truncate(length).Add(length)))
 	}
 	if len(records) == 0 {
-		return Past{From: at, Until: at}
+		return findGap(store, at, length, now)
 	}
-	r, p := records[0], newPoint(records, farm, length)
+	var sum pointSum
+	r := records[0]
+	sum.add(r, TimelineQuery{Farm: farm}, length)
+	p := sum.result()
 	past := Past{
 		From: r.Start, Until: r.Start.Add(length), Rate: p.Rate, Pages: p.Pages, Failed: p.Failed,
 		PageTime: time.Duration(p.Time * float64(time.Second)),
 	}
 	for _, name := range slices.Sorted(maps.Keys(r.Hosts)) {
-		past.Rows = appendPastRows(past.Rows, name, r.Hosts[name], farm)
+		past.Rows = appendPastRows(past.Rows, name, narrowHost(r, r.Hosts[name], farm), farm)
+	}
+	for _, e := range info.listEvents(past.From, now) {
+		if e.At.Before(past.Until) {
+			past.mark(e)
+		}
 	}
 	return past
+}
+
+// findGap returns the past for a moment that has no record of the given length.
+func findGap(store *history.Store, at time.Time, length time.Duration, now time.Time) Past {
+	const day = 24 * time.Hour
+	read := store.Minutes
+	if length == time.Hour {
+		read = store.Hours
+	}
+	gap := Past{From: at.Add(-day), Until: at.Add(min(day, now.Sub(at)))}
+	for r := range read(gap.From, gap.Until) {
+		if r.Start.After(at) {
+			gap.Until = r.Start
+			break
+		}
+		gap.From = r.Start.Add(length)
+	}
+	return gap
+}
+
+// mark adds what an event says about hosts to their rows.
+func (p *Past) mark(e Event) {
+	for i := range p.Rows {
+		switch r := &p.Rows[i]; {
+		case e.State == EventStateSlow && e.Farm == r.Farm && slices.Contains(e.Hosts, r.Name):
+			r.Why = "it was slow, and the others were not"
+		case e.State == eventStatePool && e.Member == r.Name:
+			r.Why = cmp.Or(r.Why, e.Why)
+		}
+	}
+}
+
+// narrowHost returns a host with only its requests for a farm, unless that is "". Those are not
+// stored by host, so it gets the farm's share of the requests to its farms, or to all.
+func narrowHost(r *history.Record, h history.Host, farm string) history.Host {
+	if farm == "" {
+		return h
+	}
+	var all, served float64
+	for name, f := range r.Farms {
+		all += f.Requests
+		if slices.Contains(strings.Split(h.Farms, "\n"), name) {
+			served += f.Requests
+		}
+	}
+	own := r.Farms[farm].Requests
+	h.Sent, h.Requests = FiniteOrZero(h.Sent*own/all), FiniteOrZero(h.Requests*own/served)
+	return h
 }
 
 // appendPastRows appends the rows of a host. The history does not divide its load among its farms,

@@ -116,7 +116,7 @@ func (e *slowEvidence) sum(f *farmStatus, p *farmSpeed) evidence {
 	if hasRisen && isLoaded {
 		sum.overload = diagnosis{
 			explanation: "Requests have risen " + rise, account: ", as requests rose " + rise,
-			remedy: "run backhand top to see whose they are, and add a server if they are wanted",
+			remedy: "run backhand top --all to see whose they are, and add a server if they are wanted",
 		}
 	}
 	missing := f.findMissingMembers(s.since)

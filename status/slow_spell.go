@@ -213,7 +213,7 @@ func (p *farmSpeed) updateSpell(cs *clusterStatus, f *farmStatus, elapsed time.D
 
 	if s.event == nil {
 		e := Event{At: s.since, Farm: human.Printable(f.name), State: EventStateSlow, Why: s.describe(f), Diagnosis: s.evidence.leading.code}
-		s.event, s.updatedAt = events.begin(e, cs.now), cs.now
+		s.event = events.begin(e, cs.now)
 	}
 	if cs.now.Sub(s.updatedAt) >= spellUpdateInterval || s.event.Diagnosis != s.evidence.leading.code {
 		s.updateEvent(cs, f)
@@ -222,7 +222,7 @@ func (p *farmSpeed) updateSpell(cs *clusterStatus, f *farmStatus, elapsed time.D
 
 func (s *slowSpell) updateEvent(cs *clusterStatus, f *farmStatus) {
 	s.updatedAt = cs.now
-	cs.history.events.explain(s.event, s.describe(f), s.evidence.leading.code)
+	cs.history.events.explain(s.event, s.describe(f), s.evidence.leading.diagnosis, s.sites)
 }
 
 // label names the sites that are slow. An agent without routes knows them only from beats.
@@ -249,7 +249,10 @@ const meanwhileText = "; meanwhile, "
 // describe returns the reason for the spell's event.
 func (s *slowSpell) describe(f *farmStatus) string {
 	took, usual := s.pages.SlowTime()
-	text := s.namePages() + " of " + s.label(f) + " took " + FormatLatency(took.Seconds()) + " instead of " + FormatLatency(usual.Seconds())
+	text := s.namePages() + " of " + s.label(f) + " took " + FormatLatency(took.Seconds())
+	if s.evidence.leading.code != DiagnosisRelease { // the timeline adds the times before a release from its table
+		text += " instead of " + FormatLatency(usual.Seconds())
+	}
 	return text + s.evidence.describe()
 }
 

@@ -14,6 +14,8 @@ const (
 	// maxLoadAfterLoss is the highest share of the other hosts that a farm may need after a loss.
 	// Beyond it, waits grow quickly, and a mean hides the bursts.
 	maxLoadAfterLoss = 0.75
+	// From minLoadForWaits on, visitors would certainly have noticed. In between, it is close.
+	minLoadForWaits = 0.85
 	// maxCountedLoad stands for any higher share, and for the loss of the only host.
 	maxCountedLoad = 2
 	// spareMemory is how long a lower number of spare members holds, so that it does not flicker.
@@ -46,6 +48,8 @@ type supplies struct {
 	// A learned capacity may be too high, so provenWorkers has only those that were seen at work.
 	workers, provenWorkers, cpus supply
 	busyWorkers                  float64
+	isGuessed                    bool // the size of some member's workers; see node.LoadDetail.Confirmed
+	isShared                     bool // some member serves other farms too
 }
 
 // measureSupplies returns the supplies of the members that isCounted selects, or false if the load
@@ -63,12 +67,16 @@ func (cs *clusterStatus) measureSupplies(f *farmStatus, isCounted func(*memberSt
 		rate, busy := cmp.Or(FiniteOrZero(m.member.Mu()), FiniteOrZero(f.info.Mu), 1), m.capacity()**m.utilization
 		s.busyWorkers += busy
 		s.workers.used += rate * busy
+		s.provenWorkers.used += rate * m.capacity() * *m.mostUtilization
+		if m.member.Answers() {
+			s.isGuessed = s.isGuessed || (m.member.Service.Learned && !m.member.Service.Confirmed)
+			s.isShared = s.isShared || len(m.member.Node.Services) > 1
+		}
 		s.workers.sizes = append(s.workers.sizes, rate*m.capacity())
 		s.provenWorkers.sizes = append(s.provenWorkers.sizes, rate*m.provenWorkers())
 		used, size := cs.measureCPUs(m)
 		s.cpus.used, s.cpus.sizes, hasAllCPUs = s.cpus.used+used, append(s.cpus.sizes, size), hasAllCPUs && size > 0
 	}
-	s.provenWorkers.used = s.workers.used
 	if !hasAllCPUs {
 		s.cpus = supply{}
 	}
@@ -124,7 +132,10 @@ func (p *memberHistory) recordWorkers(s *node.Service, now time.Time) {
 // loadWithout returns the bounds of the share of the rest that would be in use without the n
 // largest members.
 func (s *supplies) loadWithout(n int) (least, most float64) {
-	least = max(s.workers.loadWithout(n), s.cpus.loadWithout(n))
+	least = s.cpus.loadWithout(n)
+	if !s.isGuessed {
+		least = max(least, s.workers.loadWithout(n))
+	}
 	return least, max(least, s.provenWorkers.loadWithout(n))
 }
 
@@ -144,7 +155,7 @@ func (cs *clusterStatus) computeFarmUtilization(f *farmStatus) {
 		_, most := s.loadWithout(n + 1)
 		return most > maxLoadAfterLoss
 	})
-	if least, _ := s.loadWithout(1); spare > 0 || listed == 1 || least > maxLoadAfterLoss {
+	if least, _ := s.loadWithout(1); spare > 0 || listed == 1 || least >= minLoadForWaits {
 		// Extrapolate: the listed members are a fair sample of a large farm.
 		f.spareMembers = new(spare * f.availableMembers / listed)
 	}
@@ -197,9 +208,12 @@ func (cs *clusterStatus) measureDemand(f *farmStatus, seconds float64) history.D
 	}
 	busy, _ := s.loadWithout(0)
 	least, most := s.loadWithout(1)
+	members := float64(len(s.workers.sizes))
 	return history.Demand{
 		Seconds: seconds, Requests: seconds * f.traffic.Requests, Work: seconds * s.busyWorkers,
 		Busy: seconds * busy, Least: seconds * least, Most: seconds * most,
 		OneMember: seconds * BoolToFloat(len(s.workers.sizes) == 1), OneFront: seconds * BoolToFloat(fronts == 1),
+		SharedCPUs: seconds * BoolToFloat(s.isShared && least == s.cpus.loadWithout(1)),
+		Unequal:    seconds * BoolToFloat(least*(members-1) > 1.3*busy*members),
 	}
 }

@@ -2,12 +2,9 @@ package status
 
 import (
 	"cmp"
-	"maps"
 	"slices"
-	"strings"
 	"time"
 
-	"backhand/gossip/node"
 	"backhand/gossip/text/human"
 	"backhand/status/history"
 )
@@ -23,12 +20,16 @@ type Timeline struct {
 	// Usual is the median of the times of a page, or 0.
 	Usual float64 `json:"usual_page_seconds"`
 
-	Entries []Entry     `json:"entries"` // newest first
-	Peaks   []Peak      `json:"peaks"`   // the busiest farm first
-	Sites   []SiteTotal `json:"sites"`
-	Points  []*Point    `json:"points"` // nil in a gap
-	Hosts   []Lane      `json:"hosts"`
-	Costs   Costs       `json:"costs"`
+	Entries []Entry `json:"entries"` // newest first
+	Peaks   []Peak  `json:"peaks"`   // the busiest farm first
+	// MissingPeaks says for each other farm with requests why it has no peak.
+	MissingPeaks []string    `json:"missing_peaks,omitempty"`
+	Sites        []SiteTotal `json:"sites"`
+	Points       []*Point    `json:"points"` // nil in a gap
+	Hosts        []Lane      `json:"hosts"`
+	Costs        Costs       `json:"costs"`
+
+	farms map[string]history.Farm // of the whole cluster
 }
 
 // SiteTotal counts the pages of a site in the whole period.
@@ -57,7 +58,10 @@ type Point struct {
 type Lane struct {
 	Name   string       `json:"name"`
 	Role   history.Role `json:"role"`
-	Points []*HostPoint `json:"points"` // nil while the host was not known
+	Points []*HostPoint `json:"points"`          // nil while the host was not known
+	Farms  []string     `json:"farms,omitempty"` // that it has last served
+
+	last int // the index of its last point
 }
 
 // HostPoint holds a host's means in one step. Shares are from 0 to 1.
@@ -77,7 +81,9 @@ type HostPoint struct {
 // TimelineQuery selects a part of the history.
 type TimelineQuery struct {
 	Since time.Time `json:"since"`
+	Until time.Time `json:"until,omitzero"`  // zero for now
 	Farm  string    `json:"farm,omitempty"`  // "" for all
+	Site  string    `json:"site,omitempty"`  // a host name or a farm; "" for all
 	Kinds int       `json:"kinds,omitempty"` // how many kinds of pages to list; default 10
 	// WithRareKinds also lists those that few clients have requested, as far as they are in memory.
 	WithRareKinds bool `json:"with_rare_kinds,omitempty"`
@@ -87,18 +93,20 @@ type TimelineQuery struct {
 
 const maxTimelinePoints = 150
 
-// chooseStep returns the length of a point for a period.
-func chooseStep(period time.Duration) time.Duration {
-	if period <= history.StepRetention {
+// chooseStep returns the length of a point for a period that began so long ago.
+func chooseStep(period, age time.Duration) time.Duration {
+	if age <= history.StepRetention {
 		return history.Step
 	}
 	const m, h = time.Minute, time.Hour
 	steps := []time.Duration{m, 2 * m, 5 * m, 10 * m, 30 * m, h, 2 * h, 6 * h, 24 * h, 72 * h}
-	i := slices.IndexFunc(steps, func(step time.Duration) bool { return period <= maxTimelinePoints*step })
+	i := slices.IndexFunc(steps, func(step time.Duration) bool {
+		return period <= maxTimelinePoints*step && (step >= h || age <= history.MinuteRetention)
+	})
 	return steps[i]
 }
 
-// NewTimeline reads the history from q.Since until now. It may wait for the disk.
+// NewTimeline reads the history from q.Since until q.Until. It may wait for the disk.
 func NewTimeline(info Info, q TimelineQuery, now time.Time) Timeline {
 	now = now.Round(0)
 	t := readTimeline(info, q, q.Since, now)
@@ -108,39 +116,39 @@ func NewTimeline(info Info, q TimelineQuery, now time.Time) Timeline {
 	return t
 }
 
-// readTimeline is like NewTimeline, but its points begin at since.
-func readTimeline(info Info, q TimelineQuery, since, now time.Time) Timeline {
-	period := min(max(now.Sub(since), time.Minute), history.HourRetention)
-	step := chooseStep(period.Round(time.Minute))
+// newPeriod returns a timeline that has only the period for a query, with points from since on.
+func newPeriod(q TimelineQuery, since, now time.Time) (t Timeline, step time.Duration) {
+	end := cmp.Or(q.Until, now)
+	period := min(max(end.Sub(since), time.Minute), history.HourRetention)
+	step = chooseStep(period.Round(time.Minute), (period + now.Sub(end)).Round(time.Minute))
+	t.Step = step.Seconds()
+	if !q.Until.IsZero() { // a report has no record from outside its period
+		t.From = end.Add(-period).Truncate(min(step, time.Hour))
+		t.Until = t.From.Add((end.Sub(t.From) + step - 1).Truncate(step))
+		return t, step
+	}
 	// The last point holds the last step that has ended.
-	t := Timeline{Until: now.Add(-history.Step).Truncate(step).Add(step), Step: step.Seconds()}
+	t.Until = now.Add(-history.Step).Truncate(step).Add(step)
 	t.From = t.Until.Add(-(period.Round(time.Minute) + step - 1).Truncate(step))
 	if step > history.Step && t.From.After(since) && period < history.HourRetention && period%step > time.Minute {
 		t.From = t.From.Add(-step)
 	}
-	store := info.History.findStore()
-	records, length, peaks := readRecords(store, t.From, t.Until, step)
-	columns := make([][]*history.Record, t.Until.Sub(t.From)/step)
-	if step == history.Step {
-		fillSteps(columns, t.From, store.Steps(), records)
-	} else {
-		for _, r := range records {
-			i := r.Start.Sub(t.From) / step
-			columns[i] = append(columns[i], r)
-		}
-	}
-	if len(records) > 0 {
-		t.Began = records[0].Start
-	}
-	t.addTotals(records, q.Farm)
-	t.addPoints(columns, q.Farm, min(length, step))
-	t.addEntries(info.listEvents(q.Since, now), q.Farm, findGaps(records, length, info.Name))
-	if length == time.Minute {
-		t.addFailures(records)
-	}
-	t.addPeaks(peaks, q.Farm)
-	t.addCosts(&info, q, records, now)
-	t.Headline = t.describe(human.Printable(info.Cluster), now)
+	return t, step
+}
+
+// readTimeline is like NewTimeline, but its points begin at since.
+func readTimeline(info Info, q TimelineQuery, since, now time.Time) Timeline {
+	t, step := newPeriod(q, since, now)
+	end := cmp.Or(q.Until, now)
+	events := info.listEvents(now.Add(-history.HourRetention), now)
+	events = slices.DeleteFunc(events, func(e Event) bool { return !q.Until.IsZero() && !e.At.Before(end) })
+	r := newTimelineReader(&t, q, step, findLastReleases(events, now))
+	r.read(info.History.findStore(), cmp.Or(q.Until, t.Until), info.Name)
+	t.addEntries(EventsSince(events, q.Since), r)
+	t.addFailures(r.minutes)
+	t.addPeaks(r)
+	t.addCosts(info.History, r, events, now)
+	t.Headline = t.describe(cmp.Or(human.Printable(q.Site), human.Printable(info.Cluster)), q.Since, end)
 	return t
 }
 
@@ -152,68 +160,7 @@ func (h *History) findStore() *history.Store {
 	return h.store
 }
 
-// readRecords returns the minutes or, for long steps, the hours of a period, and its peaks.
-func readRecords(store *history.Store, from, until time.Time, step time.Duration) ([]*history.Record, time.Duration, history.Peaks) {
-	peaks := history.Peaks{}
-	if step < time.Hour {
-		minutes := store.Minutes(from.Truncate(time.Minute), until)
-		peaks.AddMinutes(minutes, from)
-		return minutes, time.Minute, peaks
-	}
-	hours := store.Hours(from, until)
-	for _, r := range hours {
-		peaks.AddHour(r)
-	}
-	return hours, time.Hour, peaks
-}
-
-// fillSteps gives each column its step. Before the first, which a restart has begun, it gives it the
-// whole minute.
-func fillSteps(columns [][]*history.Record, from time.Time, steps, minutes []*history.Record) {
-	for i := range columns {
-		start := from.Add(time.Duration(i) * history.Step)
-		all, wanted := steps, start
-		if len(steps) == 0 || start.Before(steps[0].Start.Truncate(time.Minute)) {
-			all, wanted = minutes, start.Truncate(time.Minute)
-		}
-		for _, r := range all {
-			if r.Start.Equal(wanted) {
-				columns[i] = append(columns[i], r)
-			}
-		}
-	}
-}
-
 func isSelected(farm, selected string) bool { return selected == "" || farm == selected }
-
-// addTotals sets the figures of the whole period.
-func (t *Timeline) addTotals(records []*history.Record, farm string) {
-	var total history.Record
-	var times []float64
-	for _, r := range records {
-		var sum node.PageTally
-		for site, pages := range r.Sites {
-			if isSelected(site.Farm, farm) {
-				total.AddSite(site, pages)
-				sum.Add(pages)
-			}
-		}
-		if sum.Timed > 0 {
-			times = append(times, sum.Time().Seconds())
-		}
-	}
-	slices.Sort(times)
-	if len(times) > 0 {
-		t.Usual = times[(len(times)-1)/2]
-	}
-	t.Sites = []SiteTotal{}
-	for site, pages := range total.Sites {
-		t.Sites = append(t.Sites, SiteTotal{cmp.Or(site.Name, site.Farm), site.Farm, pages.Pages, pages.Failed, pages.Time().Seconds()})
-	}
-	slices.SortFunc(t.Sites, func(a, b SiteTotal) int {
-		return cmp.Or(cmp.Compare(b.Pages, a.Pages), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Farm, b.Farm))
-	})
-}
 
 // labelFarm names a farm by its busiest sites.
 func (t *Timeline) labelFarm(farm string) string {
@@ -224,75 +171,6 @@ func (t *Timeline) labelFarm(farm string) string {
 		}
 	}
 	return LabelSites(sites, farm)
-}
-
-// addPoints sets the points of the requests and the hosts. The records have the given length.
-func (t *Timeline) addPoints(columns [][]*history.Record, farm string, length time.Duration) {
-	lanes := map[string]*Lane{}
-	t.Points = make([]*Point, len(columns))
-	for i, records := range columns {
-		if len(records) == 0 {
-			continue
-		}
-		t.Points[i] = newPoint(records, farm, length)
-		if length == history.Step { // its record may be a minute
-			t.Points[i].Moment = t.From.Add(time.Duration(i) * length)
-		}
-		var sum history.Record
-		for _, r := range records {
-			for name, h := range r.Hosts {
-				sum.AddHost(name, h)
-			}
-		}
-		for name, h := range sum.Hosts {
-			isWanted := farm == "" || h.Farms == "" || slices.Contains(strings.Split(h.Farms, "\n"), farm)
-			if lanes[name] == nil && isWanted && len(lanes) < history.MaxHosts {
-				lanes[name] = &Lane{Name: name, Points: make([]*HostPoint, len(columns))}
-			}
-			if l := lanes[name]; l != nil {
-				l.Role, l.Points[i] = h.Role, newHostPoint(h)
-			}
-		}
-	}
-	order := []history.Role{history.Member, history.Static, history.Watch, history.Front}
-	t.Hosts = []Lane{}
-	for _, l := range slices.SortedFunc(maps.Values(lanes), func(a, b *Lane) int {
-		return cmp.Or(slices.Index(order, a.Role)-slices.Index(order, b.Role), human.CompareNatural(a.Name, b.Name))
-	}) {
-		t.Hosts = append(t.Hosts, *l)
-	}
-}
-
-func newPoint(records []*history.Record, farm string, length time.Duration) *Point {
-	const minSlowPages = 2
-	var p Point
-	var sum node.PageTally
-	var seconds, requests, mostRequests float64
-	for i, r := range records {
-		own, slowTime := 0.0, 0.0
-		for name, f := range r.Farms {
-			if isSelected(name, farm) {
-				own += f.Requests
-			}
-		}
-		for site, pages := range r.Sites {
-			if !isSelected(site.Farm, farm) {
-				continue
-			}
-			sum.Add(pages)
-			// A spell fills only a part of an hour.
-			took, _ := pages.SlowTime()
-			if pages.Slow >= minSlowPages && float64(pages.Slow)*max(2, r.Seconds/300) > float64(pages.Compared) {
-				slowTime = max(slowTime, took.Seconds())
-			}
-		}
-		if i == 0 || slowTime > p.SlowTime || (p.SlowTime == 0 && own > mostRequests) {
-			p.Moment, p.SlowTime, mostRequests = r.Start.Add(length/2), slowTime, own
-		}
-		seconds, requests = seconds+r.Seconds, requests+own
-	}
-	p.Rate, p.Pages, p.Failed, p.Time = FiniteOrZero(requests/seconds), sum.Pages, sum.Failed, sum.Time().Seconds()
-	return &p
 }
 
 func newHostPoint(h history.Host) *HostPoint {

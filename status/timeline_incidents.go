@@ -85,6 +85,9 @@ func (t *Timeline) wordIncident(incident *Entry, parts []Entry) {
 		return cmp.Or(cmp.Compare(hasDiagnosis(a), hasDiagnosis(b)), cmp.Compare(lasted[a.Kind], lasted[b.Kind]), cmp.Compare(t.end(a).Sub(a.At), t.end(b).Sub(b.At)))
 	})
 	main.At, main.Until = incident.At, incident.Until
+	for _, p := range parts {
+		main.Sites = slices.Compact(slices.Sorted(slices.Values(slices.Concat(main.Sites, p.Sites))))
+	}
 	hasPart := func(state string) bool {
 		return main.Kind != EntryErrors && slices.ContainsFunc(parts, func(p Entry) bool { return p.state == state })
 	}

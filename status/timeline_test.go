@@ -163,7 +163,9 @@ func TestSurvivalErrsTowardCaution(t *testing.T) {
 		want          string
 	}{
 		{"room for one more", 3, 36, 0.1, false, "yes"},
-		{"too few workers", 3, 44, 0.1, false, "no"},
+		{"close", 3, 44, 0.1, false, "unknown"},
+		{"too few workers", 3, 48, 0.1, false, "no"},
+		{"a guess of too few workers", 3, 48, 0.1, true, "unknown"},
 		{"too few CPUs", 3, 24, 0.6, false, "no"},
 		{"workers that were never seen", 3, 36, 0.1, true, "unknown"},
 		{"a load that one worker carries", 3, 4, 0.1, true, "yes"},

@@ -97,6 +97,8 @@ type Host struct {
 	DiskUsed     float64 `json:"disk_used,omitempty"` // of the fullest disk; see node.Disk
 	DiskPath     string  `json:"disk_path,omitempty"`
 
+	Pool *Pool `json:"pool,omitempty"` // nil unless the kernel shows requests that wait for a worker
+
 	// Sent has the recent requests of the node's own clients.
 	Sent []FarmRate `json:"sent,omitempty"`
 

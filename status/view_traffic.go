@@ -102,7 +102,7 @@ func (cs *clusterStatus) newRow(m *memberStatus) Row {
 		r.Seal = new(newSeal(n, m.member.Self, cs.info.Keys))
 		cs.fillHost(r.Host, n.ID)
 		if !m.hasOutdatedLoad() {
-			r.Host.Sent = listSent(n, m.member.Farm)
+			r.Host.Sent, r.Host.Pool = listSent(n, m.member.Farm), cs.findPool(m)
 		}
 	}
 	r.Condition = m.condition

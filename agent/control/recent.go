@@ -84,6 +84,9 @@ type TopQuery struct {
 	Limit   int `json:"limit,omitempty"` // rows per list; default 10
 	// ByUserAgent groups the clients by their User-Agent instead of their address.
 	ByUserAgent bool `json:"by_user_agent,omitempty"`
+	// With a Site or an end, a report has only the kinds of pages. Minutes then count back from Until.
+	Site  string    `json:"site,omitempty"`
+	Until time.Time `json:"until,omitzero"`
 }
 
 // TopReport has the leading paths and clients of all fronts.

@@ -5,34 +5,34 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"backhand/status"
 	"backhand/status/term"
 )
 
 func historyCommand() *cli.Command {
 	return &cli.Command{
-		Name: "history", Usage: "tell when the sites were slow and why, and whether they would survive the loss of a host",
+		Name: "history", ArgsUsage: "[SITE]", Usage: "tell when the sites were slow and why, and whether they would survive the loss of a host",
 		Description: "Prints the status page's timeline as text. Every agent keeps each minute for two " +
-			"weeks, and each hour for a year.",
+			"weeks, and each hour for a year. SITE is a host name or a farm.",
 		Flags: agentClientFlags(
 			jsonFlag(),
 			&cli.StringFlag{Name: "since", Value: "24h", Usage: "begin at `TIME`: " + sinceExamples},
+			untilFlag(),
 		),
-		Action: noArgs(showHistory),
+		Action: showHistory,
 	}
 }
 
 func showHistory(c *cli.Context) error {
 	now := time.Now()
-	since, err := parseSince(c.String("since"), now)
+	q, err := parseReportQuery(c, now)
 	if err != nil {
-		return usagef("%v", err)
+		return err
 	}
 	agent, err := agentClientFromFlags(c)
 	if err != nil {
 		return err
 	}
-	t, err := agent.History(c.Context, status.TimelineQuery{Since: since})
+	t, err := agent.History(c.Context, q)
 	if err != nil {
 		return err
 	}

@@ -26,21 +26,23 @@ const (
 
 func topCommand() *cli.Command {
 	return &cli.Command{
-		Name: "top", Usage: "show where the servers' time goes, the leading paths and clients, or the open requests",
-		Description: "The first list has each kind of page with its share of the servers' time. The others " +
-			"cover up to five whole minutes, and are sums over all fronts; other hosts answer only if keys " +
+		Name: "top", ArgsUsage: "[SITE]", Usage: "show where the servers' time goes, the leading paths and clients, or the open requests",
+		Description: "Lists each kind of page with its share of the servers' time. SITE is a host name or a farm. " +
+			"The lists that --all adds cover up to five whole minutes, and are sums over all fronts; other hosts answer only if keys " +
 			"are enforced. Their latency is the time to the response headers, and streams have none. " +
 			"Errors are 5xx responses and responses that were cut off. Numbers and random tokens in " +
 			"paths are grouped as {id}, and IPv6 clients by /64. Estimates are marked with ~.",
 		Flags: agentClientFlags(
 			&cli.StringFlag{Name: "since", Value: "5m", Usage: "begin at `TIME`: " + sinceExamples},
+			untilFlag(),
+			&cli.BoolFlag{Name: "all", Usage: "also list the busiest, slowest and most failing paths, and the busiest clients"},
 			&cli.BoolFlag{Name: "user-agents", Usage: "group the clients by user agent, which finds a crawler with many addresses"},
 			&cli.BoolFlag{Name: "now", Usage: "list the open requests instead, the oldest first"},
 			&cli.IntFlag{Name: "limit", Value: 10, Usage: "show at most `N` rows per list"},
 			&cli.BoolFlag{Name: "watch", Aliases: []string{"w"}, Usage: "refresh every 2 seconds until Ctrl-C"},
 			jsonFlag(),
 		),
-		Action: noArgs(runTop),
+		Action: runTop,
 	}
 }
 
@@ -54,19 +56,23 @@ type topForm[R control.TopReport | control.OpenReport] struct {
 
 func runTop(c *cli.Context) error {
 	now := time.Now()
-	since, err := parseSince(c.String("since"), now)
-	q := control.TopQuery{Minutes: int((now.Sub(since) + time.Minute - 1) / time.Minute), ByUserAgent: c.Bool("user-agents")}
+	period, err := parseReportQuery(c, now)
+	length := cmp.Or(period.Until, now).Sub(period.Since)
+	q := control.TopQuery{Minutes: int((length + time.Minute - 1) / time.Minute), ByUserAgent: c.Bool("user-agents"), Site: period.Site, Until: period.Until}
+	wantsLists := c.Bool("all") || q.ByUserAgent
 	switch {
 	case err != nil:
-		return usagef("top: %v", err)
-	case now.Sub(since) < time.Minute:
+		return err
+	case length < time.Minute:
 		return usagef("top: --since must be at least 1m ago")
+	case (wantsLists || c.Bool("now")) && (q.Site != "" || c.IsSet("until")):
+		return usagef("top: only the kinds of pages are kept by site and for the past, so leave out --all, --user-agents and --now")
 	case c.Int("limit") < 1:
 		return usagef("top: --limit must be at least 1")
 	case c.Bool("now") && (c.IsSet("since") || q.ByUserAgent):
 		return usagef("top: --now lists single requests, so leave out --since and --user-agents")
-	case q.ByUserAgent && q.Minutes > maxTopMinutes:
-		return usagef("top: clients are kept for only %d minutes, so shorten --since for --user-agents", maxTopMinutes)
+	case wantsLists && q.Minutes > maxTopMinutes:
+		return usagef("top: paths and clients are kept for only %d minutes, so shorten --since for --all or --user-agents", maxTopMinutes)
 	}
 	client, err := agentClientFromFlags(c)
 	if err != nil {
@@ -80,12 +86,17 @@ func runTop(c *cli.Context) error {
 			format: formatOpenReport, hosts: func(r control.OpenReport) []control.QueriedHost { return r.Hosts }, lists: 1,
 		}.show(c)
 	}
+	lists := 1
+	if wantsLists {
+		lists = 5
+	}
 	return topForm[control.TopReport]{
 		read: func(ctx context.Context, limit int) (control.TopReport, error) {
 			q.Limit = limit
 			return client.Top(ctx, q)
 		},
-		format: formatTop, hosts: func(r control.TopReport) []control.QueriedHost { return r.Hosts }, lists: 5,
+		format: func(r control.TopReport) string { return formatTop(r, period.Until, wantsLists) },
+		hosts:  func(r control.TopReport) []control.QueriedHost { return r.Hosts }, lists: lists,
 	}.show(c)
 }
 
@@ -141,11 +152,12 @@ func (f topForm[R]) watch(ctx context.Context, c *cli.Context) error {
 	}
 }
 
-// formatTop returns the kinds of pages, and then the lists of the fronts if those were asked.
-func formatTop(r control.TopReport) string {
-	costs := strings.Join(formatCosts(r.Costs, r.CostsSince, time.Now()), "\n")
+// formatTop returns the kinds of pages up to a time, which is zero for now. The lists of the fronts
+// follow if they are wanted, or if there is nothing else to show.
+func formatTop(r control.TopReport, until time.Time, wantsLists bool) string {
+	costs := strings.Join(formatCosts(r.Costs, r.CostsSince, until, time.Now()), "\n")
 	switch {
-	case r.Hosts == nil:
+	case r.Hosts == nil, costs != "" && !wantsLists:
 		return cmp.Or(costs, "No page has been timed in this period.") + "\n"
 	case costs == "":
 		return formatTopReport(r)

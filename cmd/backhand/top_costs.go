@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"strconv"
 	"strings"
 	"time"
@@ -9,8 +10,9 @@ import (
 	"backhand/status"
 )
 
-// formatCosts returns the lines about the kinds of pages, which cover the time since the given one.
-func formatCosts(c status.Costs, since, now time.Time) []string {
+// formatCosts returns the lines about the kinds of pages, which cover the time between two others.
+// until is zero for now.
+func formatCosts(c status.Costs, since, until, now time.Time) []string {
 	if len(c.Kinds) == 0 {
 		return nil
 	}
@@ -18,19 +20,23 @@ func formatCosts(c status.Costs, since, now time.Time) []string {
 	for _, title := range []string{"TIME", "REQUESTS", "MEAN"} {
 		columns = append(columns, tabular.Column{Title: title, AlignRight: true})
 	}
-	summary := "Since " + formatMoment(since, now) + ", requests have taken " + status.FormatSeconds(max(c.Seconds, 1)) + " in all."
+	summary := "Since " + formatMoment(since, now) + ", requests have taken "
+	if !until.IsZero() {
+		summary = "From " + formatMoment(since, now) + " to " + formatMoment(until, now) + ", requests took "
+	}
+	summary += status.FormatSeconds(max(c.Seconds, 1)) + " in all."
 	if !c.ReleasedAt.IsZero() {
-		columns = append(columns, tabular.Column{Title: "BEFORE", AlignRight: true})
-		summary += " MEAN is since " + c.ReleaseName() + " of " + formatMoment(c.ReleasedAt, now) + ", and BEFORE is before it."
+		columns = append(columns, tabular.Column{Title: "BEFORE", AlignRight: true}, tabular.Column{Title: "RELEASE"})
+		summary += " Beside a release, MEAN is since then, and BEFORE is the usual time before it."
 	}
 	hasSlowHost := false
 	var rows [][]string
 	for _, k := range c.Kinds {
 		row := []string{k.Label(), status.FormatWholePercent(k.Share), strconv.FormatUint(k.Pages, 10), formatLatency(k.Mean)}
 		if k.MeanBefore > 0 {
-			row = append(row, formatLatency(k.MeanBefore))
+			row = append(row, formatLatency(k.MeanBefore), cmp.Or(k.Version, "the last"))
 		} else if !c.ReleasedAt.IsZero() {
-			row = append(row, "")
+			row = append(row, "", "")
 		}
 		rows, hasSlowHost = append(rows, append(row, k.DescribeSlowHost())), hasSlowHost || k.SlowHost != ""
 	}

@@ -18,6 +18,7 @@ type Explainer func(host, target string, client netip.Addr) Explanation
 
 // Explanation says where a request would go and why. Its strings are printable; see human.Printable.
 type Explanation struct {
+	URL         string   // the question, with its host
 	Route, Farm string   // empty if none applies
 	Chosen      string   // member name; empty if the request goes to no member
 	Answer      string   // describes the response in that case
@@ -28,7 +29,7 @@ type Explanation struct {
 // explainInput explains user input: a path on the given host, or a URL with an optional scheme.
 func (explain Explainer) explainInput(text, host string, r *http.Request) *Explanation {
 	text, _, _ = strings.Cut(strings.TrimSpace(text), "#")
-	if !strings.HasPrefix(text, "/") && !strings.HasPrefix(text, "http://") && !strings.HasPrefix(text, "https://") {
+	if !strings.HasPrefix(text, "/") && !strings.HasPrefix(strings.ToLower(text), "http://") && !strings.HasPrefix(strings.ToLower(text), "https://") {
 		text = "http://" + text
 	}
 	u, err := url.ParseRequestURI(text)
@@ -36,17 +37,26 @@ func (explain Explainer) explainInput(text, host string, r *http.Request) *Expla
 		return &Explanation{Answer: "Invalid URL. Examples: /cart, www.example.org/cart."}
 	}
 	client, _ := netip.ParseAddrPort(r.RemoteAddr) // access control has already validated it
-	return new(explain(cmp.Or(u.Host, host), u.RequestURI(), client.Addr().Unmap()))
+	host = cmp.Or(strings.ToLower(u.Host), host)
+	e := explain(host, u.RequestURI(), client.Addr().Unmap())
+	e.URL = human.Printable(host + u.RequestURI())
+	return &e
 }
 
-// findDefaultSite returns the site to which a bare path belongs: the one that shows the page, or
-// else the first of the selected farms. It returns "" if the page's own host will do.
+// findDefaultSite returns the site to which a bare path belongs: that of the selected route or farm,
+// or else the one that shows the page, or else the first. It returns "" if the page's own host will do.
 func (p page) findDefaultSite(pageHost string) string {
 	sites, name := p.cachedView.Sites, (&url.URL{Host: pageHost}).Hostname()
-	if len(sites) == 0 || slices.ContainsFunc(sites, func(s status.Site) bool { return s.HasName(name) }) {
+	i := slices.IndexFunc(sites, func(s status.Site) bool { return p.route != nil && strings.HasPrefix(p.route.Name, s.Name) })
+	if i < 0 && p.farms != nil {
+		i = slices.IndexFunc(sites, func(s status.Site) bool { return p.hasFarm(s.Farm) && s.HasName(name) })
+	}
+	if i < 0 && p.farms != nil {
+		i = slices.IndexFunc(sites, func(s status.Site) bool { return p.hasFarm(s.Farm) })
+	}
+	if len(sites) == 0 || (i < 0 && slices.ContainsFunc(sites, func(s status.Site) bool { return s.HasName(name) })) {
 		return ""
 	}
-	i := slices.IndexFunc(sites, func(s status.Site) bool { return s.Farm == p.Options.Farm })
 	return strings.Replace(sites[max(i, 0)].Name, "*", "www", 1)
 }
 

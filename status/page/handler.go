@@ -178,12 +178,15 @@ func (h *handler) loadView(shared bool) *cachedView {
 func (h *handler) newPage(r *http.Request) page {
 	q := r.URL.Query()
 	p := page{cachedView: h.loadView(q.Has("live")), Options: parsePageOptions(q), Viewer: describeClient(r), CanExplain: h.cfg.Explain != nil}
+	if p.Options.moment().After(p.cachedView.Now) {
+		p.Options.Moment = ""
+	}
 	p.IsTunneled = isLoopbackHost(r.Host)
 	p.statusPort = p.findStatusPort(r)
 	h.readHistory(&p, q.Get("live") == "poll")
 	// A poll would give another random choice each second.
 	if p.CanExplain && p.Options.ExplainURL != "" && q.Get("live") != "poll" {
-		p.Explanation = h.cfg.Explain.explainInput(p.Options.ExplainURL, cmp.Or(p.findDefaultSite(r.Host), r.Host), r)
+		p.Explanation = h.cfg.Explain.explainInput(p.Options.ExplainURL, cmp.Or(p.narrow().findDefaultSite(r.Host), r.Host), r)
 	}
 	return p
 }

@@ -187,6 +187,9 @@ func (p page) describe(h *mapHost, otherWorkAt time.Time, isAvoided bool) {
 	if h.hasOtherWork() {
 		sentences = append(sentences, describeLoadedHost(h.metrics, isAvoided && !h.isOut())+sinceClause(otherWorkAt, p.Now)+".")
 	}
+	if h.metrics != nil && h.metrics.Pool != nil {
+		sentences = append(sentences, h.metrics.Pool.Text)
+	}
 	if h.hasFullDisk() {
 		sentences = append(sentences, fullDiskSentence)
 	}
@@ -257,7 +260,9 @@ func sinceClause(t, now time.Time) string {
 func (h *mapHost) Figures() string {
 	rate := 0.0
 	for _, r := range h.rows {
-		rate += r.Rate
+		if r.Condition != status.Lost || r.Candidate || r.Errors < r.Rate/2 { // otherwise each request has only tried it
+			rate += r.Rate
+		}
 	}
 	m := h.metrics
 	switch {
@@ -265,8 +270,12 @@ func (h *mapHost) Figures() string {
 		return ""
 	case m == nil:
 		return status.FormatRate(rate) + "/s"
-	case h.isFront() && h.hasClients():
-		rate = m.Dispatched
+	case h.isFront():
+		for _, s := range m.Sent { // this includes the requests for which it has found no member
+			rate += s.Rate
+		}
+		rate = max(rate, m.Dispatched)
+		rate *= status.BoolToFloat(rate > status.IdleRequestRate)
 	case rate <= status.IdleRequestRate:
 		rate = 0
 	}

@@ -4,6 +4,7 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"backhand/gossip/node"
@@ -113,9 +114,6 @@ func (c pageOptions) QueryWithout(name string) url.Values {
 
 // LinkWith returns a link to the page with one option changed.
 func (c pageOptions) LinkWith(name, value string) string {
-	if name == "refresh" && value == "" { // without JavaScript, an explanation pauses the page
-		c.ExplainURL = ""
-	}
 	q := c.QueryWithout(name)
 	if value != "" {
 		q.Set(name, value)
@@ -123,8 +121,15 @@ func (c pageOptions) LinkWith(name, value string) string {
 	return "?" + q.Encode()
 }
 
-// Link returns a link to the page as it is.
-func (c pageOptions) Link() string { return c.LinkWith("", "") }
+// ResumeLink returns the link to a page that reloads itself without JavaScript.
+func (c pageOptions) ResumeLink() string {
+	c.ExplainURL, c.Member, c.Address = "", "", ""
+	return c.LinkWith("refresh", "")
+}
+
+// Link returns a link to the page as it is. A needless "?" would make it another entry in the
+// browser's history.
+func (c pageOptions) Link() string { return strings.TrimSuffix("./"+c.LinkWith("", ""), "?") }
 
 // FlowLink returns a link to the page narrowed to a "farm" or a "route", or without a name, with
 // all requests.
@@ -142,15 +147,20 @@ func (c pageOptions) memberLinkPrefix() string {
 }
 
 // RefreshSeconds returns the reload interval for browsers without JavaScript, or "" for none. A
-// page with an explanation is not reloaded, so that it can be read.
+// page with an explanation, a host's details or the past is not reloaded, so that it can be read.
 func (c pageOptions) RefreshSeconds() string {
 	switch {
-	case c.Refresh == "0", c.ExplainURL != "":
+	case c.Refresh == "0", c.IsForReading():
 		return ""
 	case c.Refresh == "":
 		return defaultRefreshSeconds
 	}
 	return c.Refresh
+}
+
+// IsForReading reports whether a reload without JavaScript would lose the viewer's place.
+func (c pageOptions) IsForReading() bool {
+	return c.ExplainURL != "" || c.Member != "" || c.Moment != ""
 }
 
 // RefreshesSlowly reports whether the viewer chose to let the page age between reloads.

@@ -132,7 +132,10 @@ type link struct{ Text, Href string }
 // PeerLinks returns links to the same view at a few other live agents, fronts first. A viewer
 // behind a tunnel cannot follow them, and gets their addresses without an Href.
 func (p page) PeerLinks() (out []link) {
-	rows := p.cachedView.Rows
+	rows, options := p.cachedView.Rows, p.Options
+	if p.route != nil { // a web server does not know the route
+		options.Route, options.Farm = "", p.route.Farm
+	}
 	for _, front := range []bool{true, false} {
 		for i := 0; i < len(rows) && len(out) < 4; i++ {
 			r := &rows[i]
@@ -140,7 +143,7 @@ func (p page) PeerLinks() (out []link) {
 				(r.State != status.Up && r.State != status.Down && r.State != status.Draining) {
 				continue
 			}
-			to := url.URL{Scheme: "http", Host: r.Address, Path: p.pathPrefix, RawQuery: p.Options.QueryWithout("refresh").Encode()}
+			to := url.URL{Scheme: "http", Host: r.Address, Path: p.pathPrefix, RawQuery: options.QueryWithout("refresh").Encode()}
 			if host, secure := strings.CutPrefix(r.Address, "https://"); secure {
 				to.Scheme, to.Host = "https", host
 			}
@@ -249,6 +252,18 @@ func (p page) ListedProblems() (listed []cell.Problem) {
 		}
 	}
 	return listed
+}
+
+// MemberLinks returns a link to each named member of a cause. They leave a view that lacks its farm.
+func (p page) MemberLinks(c status.Cause) (links []link) {
+	options := p.Options
+	if c.Farm != "" && !p.hasFarm(c.Farm) {
+		options.Farm, options.Route = "", ""
+	}
+	for _, name := range c.Members {
+		links = append(links, link{status.ShortenName(name), options.LinkWith("member", name)})
+	}
+	return links
 }
 
 // WarningCount returns the number of findings and warnings that ask for an action.

@@ -10,7 +10,7 @@ let lastUpdate = Date.now(); // time of the last fresh response
 let lastRequestID = 0, inFlight = 0, failed = false;
 let focusedTile = ""; // the ID of the small tile that last had the focus
 
-const isPaused = () => query.get("refresh") === "0";
+const isPaused = () => query.get("refresh") === "0" || $("#map").matches(".then") && query.has("when");
 const staleAnimations = () => [$("#old"), $("#verdict")].flatMap((e) => e.getAnimations());
 
 // morph updates old to match fresh. Unchanged nodes keep their focus, selection and scroll offset.
@@ -76,6 +76,7 @@ async function refresh(reason) {
   if (!map || requestID !== lastRequestID) return;
   const isFresh = !failed && map.dataset.now !== $("#map").dataset.now && Date.now() - began < staleAfter;
   keepFocus(() => morph($("#map"), setTabStops(map)));
+  if (isPaused()) announce($("h1").textContent, page.title);
   if (!isFresh) return;
   lastUpdate = Date.now();
   for (const a of staleAnimations()) a.currentTime = 0;
@@ -92,24 +93,27 @@ function checkStale() {
 }
 
 // show displays the view that the address names.
-async function show() {
-  const before = query, host = $("a.host[aria-current], tr[aria-current] a");
+// Unless the viewer is typing, that includes the fields.
+async function show(isTyping) {
+  const before = query, wasPaused = isPaused(), host = $("a.host[aria-current], tr[aria-current] a");
   query = new URLSearchParams(location.search);
-  if (before.get("refresh") === "0") lastUpdate = Date.now();
+  if (!isPaused()) $("#map").classList.remove("still"); // the agent may have stopped meanwhile
+  if (wasPaused) lastUpdate = Date.now();
   await refresh("view");
   const differs = (name) => query.get(name) !== before.get(name);
   for (const field of $$("[name=find]:not([type=hidden]), [name=url]:not([type=hidden])")) {
-    if (field !== document.activeElement && differs(field.name)) field.value = query.get(field.name) ?? "";
+    if (!isTyping && differs(field.name)) field.value = query.get(field.name) ?? "";
   }
   if (differs("route") || differs("farm") || differs("when")) $("#top").scrollIntoView({ block: "nearest" });
   else if (differs("member") || differs("at")) ($("#one h2") ?? host)?.focus();
+  else if (differs("url")) $("#because")?.scrollIntoView({ block: "nearest" });
 }
 
 // navigate goes to another view. Unless it replaces this one, Back returns here.
-function navigate(to, replaces) {
+function navigate(to, replaces, isTyping) {
   const search = String(new URLSearchParams(to));
   history[replaces || search === String(query) ? "replaceState" : "pushState"](null, "", location.pathname + (search && "?" + search));
-  return show();
+  return show(isTyping);
 }
 
 const fieldsOf = (form) => [...new FormData(form)].filter(([, value]) => value);
@@ -129,7 +133,7 @@ addEventListener("click", (e) => {
 });
 
 addEventListener("input", (e) => {
-  if (e.target.name === "find") navigate(fieldsOf(e.target.form), query.has("find"));
+  if (e.target.name === "find") navigate(fieldsOf(e.target.form), query.has("find"), true);
 });
 
 addEventListener("submit", (e) => {

@@ -97,7 +97,7 @@ func (p page) listSelectedRows() []status.Row {
 	for _, r := range all {
 		if r.Host != nil {
 			host := *r.Host
-			host.Dispatched = p.sentBy(r)
+			host.Dispatched, host.Sent = p.sentBy(r), nil
 			r.Host = &host
 		}
 		if p.route != nil && r.Farm != "" {

@@ -309,5 +309,8 @@ func suggestedCommands(r status.Row) []string {
 	case r.State == status.Draining:
 		return []string{"backhand undrain " + r.Name}
 	}
+	if r.Condition == status.Failing {
+		return []string{"backhand errors", "backhand drain " + r.Name + " --wait"}
+	}
 	return []string{"backhand drain " + r.Name + " --wait"}
 }

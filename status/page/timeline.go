@@ -2,12 +2,14 @@ package page
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strconv"
 	"time"
 
 	"backhand/gossip/finding"
 	"backhand/status"
+	"backhand/status/history"
 	"backhand/status/internal/cell"
 )
 
@@ -38,22 +40,24 @@ func (h *handler) readHistory(p *page, isPoll bool) {
 	p.timeline = h.timelines.get(historyKey{p.period.key, farm}, v.Now, isPoll, func() status.Timeline { return status.NewTimeline(v.info, q, v.Now) })
 	if at := p.Options.moment(); !at.IsZero() {
 		p.past = cmp.Or(
-			h.pasts.get(historyKey{p.Options.Moment, farm}, v.Now, isPoll, func() status.Past { return v.history.FindPast(at, farm) }),
+			h.pasts.get(historyKey{p.Options.Moment, farm}, v.Now, isPoll, func() status.Past { return status.FindPast(v.info, at, farm, v.Now) }),
 			&status.Past{From: at, Until: at})
 	}
 }
 
 // timelineSection is the data of the timeline's template.
 type timelineSection struct {
-	Headline string
-	Periods  []flowChoice
-	Drawing  *drawing // nil if the period has no record
-	Lines    truncatedList[timelineLine]
-	Peaks    []timelineLine
+	Headline     string
+	Periods      []flowChoice
+	Drawing      *drawing // nil if the period has no record
+	Lines        truncatedList[timelineLine]
+	Peaks        truncatedList[timelineLine]
+	MissingPeaks []string
 }
 
 // timelineLine is a sentence under the drawing.
 type timelineLine struct {
+	ID         string // of its element, which keeps the focus when lines are added
 	Time, Href string
 	Label      string
 	Level      finding.Level
@@ -68,11 +72,15 @@ func (p page) Timeline() *timelineSection {
 	t := *p.timeline
 	if name := p.Options.Member; name != "" {
 		t.Hosts = keep(t.Hosts, func(l status.Lane) bool { return l.Name == name })
+		serves := func(farm string) bool {
+			return len(t.Hosts) == 0 || t.Hosts[0].Role == history.Front || slices.Contains(t.Hosts[0].Farms, farm)
+		}
 		t.Entries = keep(t.Entries, func(e status.Entry) bool {
-			return slices.Contains(e.Hosts, name) || (e.Hosts == nil && e.Kind != status.EntryRoutine)
+			return slices.Contains(e.Hosts, name) || (len(e.Hosts) == 0 && (e.Kind == status.EntryGap || (e.IsTrouble() && serves(e.Farm))))
 		})
+		t.Peaks, t.MissingPeaks = keep(t.Peaks, func(peak status.Peak) bool { return serves(peak.Farm) }), nil
 	}
-	s := &timelineSection{Headline: t.Headline}
+	s := &timelineSection{Headline: t.Headline, MissingPeaks: t.MissingPeaks}
 	for _, choice := range periods {
 		s.Periods = append(s.Periods, flowChoice{link{choice.label, p.Options.LinkWith("period", choice.key)}, choice == p.period})
 	}
@@ -87,14 +95,24 @@ func (p page) Timeline() *timelineSection {
 		entries = cell.PickEntries(entries, maxLines)
 		s.Lines.Omitted = len(t.Entries) - len(entries)
 	}
+	taken := map[string]int{}
+	newID := func(kind string, at time.Time) string {
+		id := fmt.Sprint(kind, "-", at.Unix())
+		taken[id]++
+		return fmt.Sprint(id, "-", taken[id])
+	}
 	for _, e := range entries {
-		middle := e.At.Add(cmp.Or(e.Until, p.Now.Add(-status.StepDuration)).Sub(e.At) / 2)
-		s.Lines.List = append(s.Lines.List, timelineLine{cell.PeriodText(e.At, e.Until, p.Now), p.momentLink(middle), e.Label, e.Level, e.Text, e.Note})
+		s.Lines.List = append(s.Lines.List, timelineLine{
+			newID(e.Kind, e.At), cell.PeriodText(e.At, e.Until, p.Now), p.entryLink(e), e.Label, e.Level, e.Text, e.Note,
+		})
 	}
 	for _, peak := range cell.PickPeaks(t.Peaks, isExpanded) {
-		line := timelineLine{cell.PeriodText(peak.At, peak.Until, p.Now), p.momentLink(peak.At.Add(peak.Until.Sub(peak.At) / 2)), "Peak", finding.LevelWell, peak.Text, peak.Answer}
-		s.Peaks = append(s.Peaks, line)
+		s.Peaks.List = append(s.Peaks.List, timelineLine{
+			newID("peak", time.Time{}), cell.PeriodText(peak.At, peak.Until, p.Now), p.entryLink(status.Entry{At: peak.At, Until: peak.Until}),
+			"Peak", finding.LevelWell, peak.Text, peak.Answer,
+		})
 	}
+	s.Peaks.Omitted = len(t.Peaks) - len(s.Peaks.List)
 	return s
 }
 
@@ -109,6 +127,11 @@ func (p page) Costs() *status.Costs {
 // maxExpandedLines keeps a month with a flapping member from making the page megabytes long.
 const maxExpandedLines = 500
 
+// entryLink returns the link to the map in the middle of an entry.
+func (p page) entryLink(e status.Entry) string {
+	return p.momentLink(e.At.Add(cmp.Or(e.Until, p.Now.Add(-status.StepDuration)).Sub(e.At) / 2))
+}
+
 // momentLink returns the link to the map as it was.
 func (p page) momentLink(at time.Time) string {
 	return p.Options.LinkWith("when", strconv.FormatInt(at.Unix(), 10))
@@ -117,8 +140,9 @@ func (p page) momentLink(at time.Time) string {
 // pastSection is the data of the template for the map as it was.
 type pastSection struct {
 	Time, Summary  string
-	Earlier, Later string
-	Map            *page // nil in a gap
+	Scope          string // names the selected site
+	Earlier, Later string // the latter is "" at the last record
+	Map            *page  // nil in a gap
 }
 
 // Past returns the map of the chosen moment, or nil if the page shows the present.
@@ -131,8 +155,14 @@ func (p page) Past() *pastSection {
 		Time: cell.PeriodText(past.From, past.Until, p.Now), Summary: p.Agent.Name + " has no record of this time.",
 		Earlier: p.momentLink(past.From.Add(-time.Second)), Later: p.momentLink(past.Until.Add(time.Second)),
 	}
+	if len(p.farms) == 1 {
+		s.Scope = " for " + p.FarmLabel(p.farms[0])
+	}
+	if !past.Until.Add(time.Second).Before(p.Now.Add(-status.StepDuration)) {
+		s.Later = ""
+	}
 	if len(past.Rows) == 0 {
-		s.Earlier, s.Later = p.momentLink(past.From.Add(-time.Minute)), p.momentLink(past.From.Add(time.Minute))
+		s.Time = cell.PeriodText(p.Options.moment(), p.Options.moment(), p.Now)
 		return s
 	}
 	s.Summary = status.FormatRate(past.Rate) + " requests/s arrived."

@@ -58,7 +58,7 @@ func formatPlace(share float64) string { return strconv.FormatFloat(100*share, '
 func (a axis) span(from, until time.Time, class string) mark {
 	const minWidth = 0.006
 	width := max(a.shareOf(until)-a.shareOf(from), minWidth)
-	return mark{X: formatPlace(min(a.shareOf(from), 1-width)), Width: formatPlace(width), Class: class}
+	return mark{X: formatPlace(min(max((a.shareOf(from)+a.shareOf(until)-width)/2, 0), 1-width)), Width: formatPlace(width), Class: class}
 }
 
 // placeLabel returns a text that begins at a place or, near the right edge, ends at another.
@@ -83,6 +83,7 @@ func (p page) draw(t *status.Timeline) *drawing {
 	d.Hosts.Omitted = shown.Omitted
 	for _, h := range shown.List {
 		l := drawHost(h)
+		l.Paths = append(l.Paths, drawSlowTimes(t, h)...)
 		l.Href = p.Options.LinkWith("member", h.Name)
 		d.Hosts.List = append(d.Hosts.List, l)
 	}
@@ -92,7 +93,11 @@ func (p page) draw(t *status.Timeline) *drawing {
 		switch x := a.shareOf(e.At); {
 		case !e.Until.IsZero() && e.Until.Before(t.From):
 		case e.IsTrouble() && len(d.Frames) < maxMarks:
-			d.Frames = append(d.Frames, a.span(e.At, cmp.Or(e.Until, t.Until), e.Kind))
+			frame := a.span(e.At, cmp.Or(e.Until, t.Until), e.Kind)
+			if cmp.Or(e.Until, t.Until).Sub(e.At).Seconds() < 3*t.Step { // a point under it may be a calm one
+				frame.Href = p.entryLink(e)
+			}
+			d.Frames = append(d.Frames, frame)
 		case e.Kind == status.EntryRelease && len(d.Flags) < maxMarks:
 			flag := mark{X: formatPlace(x)}
 			if lastLabel-x > minFlagGap {
@@ -228,6 +233,20 @@ func drawHost(h status.Lane) lane {
 		l.Paths = append(l.Paths, areaPath(string(c), h.Points, func(p *status.HostPoint) float64 { return status.BoolToFloat(p.Condition == c) })...)
 	}
 	return l
+}
+
+// drawSlowTimes marks the points of a lane at which its host was slow, and the others were not.
+func drawSlowTimes(t *status.Timeline, h status.Lane) []svgPath {
+	const height = 0.25
+	step, heights := time.Duration(t.Step*float64(time.Second)), make([]*float64, len(h.Points))
+	for _, e := range t.Entries {
+		if e.Kind == status.EntrySlow && slices.Contains(e.Hosts, h.Name) {
+			for i := max(e.At.Sub(t.From)/step, 0); int(i) < len(heights) && t.From.Add(i*step).Before(cmp.Or(e.Until, t.Until)); i++ {
+				heights[i] = new(height)
+			}
+		}
+	}
+	return areaPath("late", heights, func(height *float64) float64 { return *height })
 }
 
 // labelOtherWork names the largest jobs in a lane, as far as there is room.

@@ -38,9 +38,8 @@ func WriteTimeline(w io.Writer, t status.Timeline, now time.Time, width int) err
 	if omitted := len(t.Entries) - len(entries); omitted > 0 {
 		writeLine(b, width, "backhand events lists %s, such as restarts and drains.", human.Plural(omitted, "more event"))
 	}
-	if len(t.Peaks) == 0 {
-		writeLine(b, width, "Whether the sites would survive the loss of a host is unknown: that takes ten minutes "+
-			"with requests, and the capacity of each static server.")
+	for _, text := range t.MissingPeaks {
+		writeLine(b, width, "%s", human.Printable(text))
 	}
 	if table := hostPeakTable(t.Hosts); len(table.Rows) > 0 {
 		fmt.Fprintln(b)

@@ -175,6 +175,9 @@ func ReasonCell(r status.Row) string {
 	if r.Why == "" && HasOtherWork(r) {
 		return OtherWorkReason(r.Host)
 	}
+	if r.Why == "" && r.Host != nil && r.Host.Pool != nil {
+		return r.Host.Pool.Text
+	}
 	return r.Why
 }
 

@@ -20,6 +20,9 @@ func PeriodText(from, until, now time.Time) string {
 		if t.Format(time.DateOnly) == known.Format(time.DateOnly) {
 			return t.Format(clock)
 		}
+		if t.Year() != known.Year() {
+			return t.Format("Jan 2, 2006 " + clock)
+		}
 		return t.Format("Jan 2 " + clock)
 	}
 	switch {

@@ -142,7 +142,7 @@ func CompareSpeed(r kinds.Recording, res Resources, now time.Time) (s Speed) {
 	sharing := countPagesPerPlace(warm, res, now)
 	slow = slices.DeleteFunc(slow, func(k *kindTimes) bool { return !k.counted().SeemsSlower(k.before.Slowed(sharing)) })
 	if len(slow) > 0 && !isWarmingUp(r, warm) {
-		s.Slowness, s.Shortage = describeSlowness(slow), findShortage(r, slow, res)
+		s.Slowness, s.Shortage = describeSlowness(slow, r.Shown), findShortage(r, slow, res)
 	}
 	return s
 }
@@ -280,7 +280,7 @@ func isWarmingUp(r kinds.Recording, warm []kinds.Sample) bool {
 		earlier.LogMean()-later.LogMean() > max(math.Log(minFactor), marginShare*earlier.Margin(later))
 }
 
-func describeSlowness(slow []*kindTimes) string {
+func describeSlowness(slow []*kindTimes, shown map[history.Kind]float64) string {
 	var clauses []string
 	for _, k := range slow[:min(len(slow), maxNamedPages)] {
 		label := status.KindCost{Name: k.kind.Name}
@@ -288,7 +288,7 @@ func describeSlowness(slow []*kindTimes) string {
 			label.Site = k.kind.Site
 		}
 		clauses = append(clauses, fmt.Sprintf("%s takes %s instead of %s",
-			label.Label(), status.FormatLatency(k.counted().Mean()), status.FormatLatency(k.before.Mean())))
+			label.Label(), status.FormatLatency(k.counted().Mean()), status.FormatLatency(cmp.Or(shown[k.kind], k.before.Mean()))))
 	}
 	return strings.Join(clauses, ", and ")
 }

@@ -99,6 +99,11 @@ func parseEvent(line []byte) (e status.Event, ok bool) {
 	for _, s := range []*string{&e.Member, &e.Farm, &e.State, &e.Why, &e.Who, &e.Diagnosis} {
 		*s = human.Printable(*s)
 	}
+	for _, names := range [][]string{e.Sites, e.Hosts} {
+		for i := range names {
+			names[i] = human.Printable(names[i])
+		}
+	}
 	// Release 2.0 has stored the diagnosis of an overload only in words.
 	if e.State == "overload" || (e.State == status.EventStateSlow && strings.Contains(e.Why, ", as requests rose ")) {
 		e.Diagnosis = "overload"

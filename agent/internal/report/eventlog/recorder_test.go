@@ -7,7 +7,7 @@ import (
 )
 
 func TestHasOwnLogLine(t *testing.T) {
-	for e, want := range map[status.Event]bool{
+	for e, want := range map[*status.Event]bool{
 		{State: "errors", Farm: "web"}:                      false,
 		{State: "failing", Farm: "web", Member: "www1"}:     false,
 		{State: "stale", Member: "lb2"}:                     false,
@@ -18,7 +18,7 @@ func TestHasOwnLogLine(t *testing.T) {
 		{State: "hold"}:                                     true,
 		{State: "ban"}:                                      true,
 	} {
-		if hasOwnLogLine(e, "self") != want {
+		if hasOwnLogLine(*e, "self") != want {
 			t.Errorf("%+v: want %v", e, want)
 		}
 	}

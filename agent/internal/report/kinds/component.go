@@ -31,6 +31,11 @@ type Options struct {
 	AddCosts func(history.Costs)
 	// IsDeploying reports whether any host may soon need the latest times for a verdict.
 	IsDeploying func() bool
+	// IsSlow reports whether the pages of a farm are slower than usual. It may be nil.
+	IsSlow func(farm string) bool
+	// MeansBeforeRelease returns the times that the history shows from before a farm's last release.
+	// It may wait for the disk, or be nil.
+	MeansBeforeRelease func(farm string) map[history.Kind]float64
 }
 
 // Component measures this agent's requests, and collects the results of all agents. It is safe for
@@ -46,7 +51,7 @@ type Component struct {
 
 // New returns a component that knows no kind yet.
 func New(opt Options) *Component {
-	c := &Component{opt: opt, ledger: ledger{time.Now(), map[history.Kind]*account{}}}
+	c := &Component{opt: opt, ledger: ledger{time.Now(), map[history.Kind]*account{}, opt.IsSlow}}
 	c.meter.namer, c.meter.kinds, c.meter.unsent = newNamer(), map[history.Kind]*audience{}, map[source]entry{}
 	return c
 }

@@ -22,7 +22,11 @@ const (
 type ledger struct {
 	since time.Time
 	kinds map[history.Kind]*account
+	// isSlow reports whether a farm is slower than usual. It may be nil.
+	isSlow func(farm string) bool
 }
+
+func (l *ledger) isCalm(farm string) bool { return l.isSlow == nil || !l.isSlow(farm) }
 
 // account holds the times of one kind.
 type account struct {
@@ -33,6 +37,7 @@ type account struct {
 
 type hostAccount struct {
 	Times
+	calm        Times   // leaves out the times in which its farm was slow
 	recentPages float64 // fades with rateMemory
 }
 
@@ -52,6 +57,9 @@ func (l *ledger) add(host string, e entry, now time.Time) {
 	}
 	if h := a.hosts[host]; h != nil {
 		h.Add(e.Times)
+		if l.isCalm(e.Farm) {
+			h.calm.Add(e.Times)
+		}
 		h.recentPages += e.Count
 	}
 }
@@ -68,7 +76,7 @@ func (l *ledger) settle(now time.Time) (news history.Costs) {
 			}
 			news.Add(kind, a.news)
 		}
-		a.fade(now)
+		a.fade(now, l.isCalm(kind.Farm))
 		if len(a.hosts) == 0 {
 			delete(l.kinds, kind)
 		}
@@ -81,13 +89,16 @@ func isPage(k history.Kind) bool {
 	return k.Name != "" && k.Name != filesName && k.Name != notFoundName
 }
 
-func (a *account) fade(now time.Time) {
+func (a *account) fade(now time.Time, isCalm bool) {
 	// A burst must not erase itself.
 	turnover := min(a.news.Pages/float64(pagesMemory*len(a.hosts)), 1)
 	elapsed := now.Sub(a.fadedAt).Seconds()
 	keep, keepRate := math.Exp(-turnover-elapsed/timesMemory.Seconds()), math.Exp(-elapsed/rateMemory.Seconds())
 	for _, h := range a.hosts {
 		h.Times, h.recentPages = h.scaled(keep), keepRate*h.recentPages
+		if isCalm {
+			h.calm = h.calm.scaled(keep)
+		}
 	}
 	maps.DeleteFunc(a.hosts, func(_ string, h *hostAccount) bool { return h.Count < 0.1 })
 	a.fadedAt, a.news = now, history.Cost{}
@@ -116,8 +127,12 @@ func (l *ledger) listUsual(isWanted func(farm string) bool, now time.Time) map[H
 	all := map[HostKind]Usual{}
 	for kind, a := range l.kinds {
 		for host, h := range a.hosts {
+			times := h.calm
+			if !l.isCalm(kind.Farm) || times.Count < MinCount { // a release must be compared with the old one as it is now
+				times = h.Times
+			}
 			if isWanted(kind.Farm) && isPage(kind) {
-				all[HostKind{host, kind}] = Usual{h.Times, h.recentPages / period}
+				all[HostKind{host, kind}] = Usual{times, h.recentPages / period}
 			}
 		}
 	}

@@ -21,7 +21,7 @@ func TestSlowHost(t *testing.T) {
 		{"twice as slow", 2, 0, 0.9, 1},
 	} {
 		random, now := rand.New(rand.NewPCG(1, 2)), time.Unix(0, 0)
-		l, kind := ledger{now, map[history.Kind]*account{}}, history.Kind{Name: "/"}
+		l, kind := ledger{now, map[history.Kind]*account{}, nil}, history.Kind{Name: "/"}
 		var sum history.Costs
 		for range 3600 {
 			now = now.Add(time.Second)
@@ -41,5 +41,29 @@ func TestSlowHost(t *testing.T) {
 		if share := c.SlowPages / c.Pages; share < tt.least || share > tt.most || (tt.least > 0 && c.SlowHost != "www2") {
 			t.Errorf("%s: got %+v", tt.name, c)
 		}
+	}
+}
+
+func TestUsualTimesLeaveOutASlowSpell(t *testing.T) {
+	now, kind, isSlow := time.Now(), history.Kind{Farm: "web", Name: "/"}, false
+	l := ledger{now, map[history.Kind]*account{}, func(string) bool { return isSlow }}
+	serve := func(took time.Duration) time.Duration {
+		for range 18 {
+			now = now.Add(noteInterval)
+			l.add("www1", entry{Kind: kind, Times: NewTimes(5, took)}, now)
+			l.settle(now)
+		}
+		usual := l.listUsual(func(string) bool { return true }, now)[HostKind{"www1", kind}]
+		return time.Duration(usual.Mean() * float64(time.Second)).Round(time.Millisecond)
+	}
+	const usual = 170 * time.Millisecond
+	serve(usual)
+	isSlow = true
+	if got := serve(2 * time.Second); got < time.Second {
+		t.Errorf("during a spell, a release is compared with %v", got)
+	}
+	isSlow = false
+	if got := serve(usual); got != usual {
+		t.Errorf("after a spell, a release is compared with %v", got)
 	}
 }

@@ -19,6 +19,8 @@ const maxSamples = 8192
 type Recording struct {
 	Self   string // the name of this host
 	Before map[HostKind]Usual
+	// Shown has the seconds before the release that the history shows, as far as they are known.
+	Shown map[history.Kind]float64
 	// Own has this host's successful pages since it returned to service, and Others the sums of the
 	// other hosts. Both are in the order of time, and lose their oldest half when they are full.
 	Own, Others []Sample
@@ -74,6 +76,9 @@ func (r *Recorder) Start() (stop func()) {
 	r.c.mu.Lock()
 	r.c.ledger.forget(r.recording.Self, r.covers)
 	r.c.mu.Unlock()
+	if r.c.opt.MeansBeforeRelease != nil {
+		go r.readShown() // a slow disk must not delay the deployment
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.recorders = append(m.recorders, r)
@@ -84,6 +89,19 @@ func (r *Recorder) Start() (stop func()) {
 	}
 }
 
+func (r *Recorder) readShown() {
+	shown, isRead := map[history.Kind]float64{}, map[string]bool{}
+	for k := range r.recording.Before { // which no longer changes
+		if !isRead[k.Farm] {
+			isRead[k.Farm] = true
+			maps.Copy(shown, r.c.opt.MeansBeforeRelease(k.Farm))
+		}
+	}
+	r.c.meter.mu.Lock()
+	defer r.c.meter.mu.Unlock()
+	r.recording.Shown = shown
+}
+
 // Recording returns what has been recorded so far.
 func (r *Recorder) Recording() Recording {
 	if r == nil {
@@ -91,7 +109,7 @@ func (r *Recorder) Recording() Recording {
 	}
 	r.c.meter.mu.Lock()
 	defer r.c.meter.mu.Unlock()
-	return Recording{r.recording.Self, maps.Clone(r.recording.Before), slices.Clone(r.recording.Own), slices.Clone(r.recording.Others)}
+	return Recording{r.recording.Self, maps.Clone(r.recording.Before), r.recording.Shown, slices.Clone(r.recording.Own), slices.Clone(r.recording.Others)}
 }
 
 // addOwn adds a request that this agent has timed.
