@@ -59,7 +59,7 @@ func TestErrorsAndTopFitAndEscapeUntrustedText(t *testing.T) {
 	rows := []control.TopRow{{Name: bad, Requests: 1 << 40, Errors: 1 << 40, Timed: 1, Mean: 1e9, Max: 1e9}}
 	var out strings.Builder
 	costs := status.Costs{Version: bad, ReleasedAt: time.Now(), Kinds: []status.KindCost{{Name: bad, Site: bad, SlowHost: bad, Pages: 1 << 40}}}
-	out.WriteString(formatTop(control.TopReport{Estimated: true, Total: rows[0], Busiest: rows, Clients: rows, Hosts: hosts, Costs: costs}))
+	out.WriteString(formatTop(control.TopReport{Estimated: true, Total: rows[0], Busiest: rows, Clients: rows, Hosts: hosts, Costs: costs}, time.Time{}, true))
 	open := []control.OpenRequest{{Age: 1e6, Method: bad, URL: bad, WaitsFor: bad, Member: bad, Client: bad}}
 	out.WriteString(formatOpenReport(control.OpenReport{Requests: open, Total: 2, Hosts: hosts}))
 	for _, failures := range [][]control.Failure{nil, {f}} {
@@ -82,16 +82,16 @@ func TestErrorsAndTopFitAndEscapeUntrustedText(t *testing.T) {
 func TestFormatCosts(t *testing.T) {
 	now := time.Date(2026, 3, 4, 15, 0, 0, 0, time.UTC)
 	costs := status.Costs{Seconds: 7200, Version: "v42", ReleasedAt: now.Add(-time.Hour), Kinds: []status.KindCost{
-		{Name: "/*/", Share: 0.6, Pages: 17280, Mean: 0.25, MeanBefore: 0.155, SlowHost: "www2", SlowFactor: 2},
+		{Name: "/*/", Share: 0.6, Pages: 17280, Mean: 0.25, MeanBefore: 0.155, Version: "v42", SlowHost: "www2", SlowFactor: 2},
 		{Share: 0.4, Pages: 32000, Mean: 0.09},
 	}}
-	const want = `Since 2026-03-03 15:00, requests have taken 2 h 0 min in all. MEAN is since v42 of 14:00, and BEFORE
-is before it.
+	const want = `Since 2026-03-03 15:00, requests have taken 2 h 0 min in all. Beside a release, MEAN is since then,
+and BEFORE is the usual time before it.
 
-KIND OF PAGE  TIME  REQUESTS     MEAN  BEFORE  SLOWER ON
-/*/            60%     17280   250 ms  155 ms  www2, 2.0 times
-Others         40%     32000  90.0 ms       -  -`
-	if got := strings.Join(formatCosts(costs, now.Add(-24*time.Hour), now), "\n"); got != want {
+KIND OF PAGE  TIME  REQUESTS     MEAN  BEFORE  RELEASE  SLOWER ON
+/*/            60%     17280   250 ms  155 ms  v42      www2, 2.0 times
+Others         40%     32000  90.0 ms       -  -        -`
+	if got := strings.Join(formatCosts(costs, now.Add(-24*time.Hour), time.Time{}, now), "\n"); got != want {
 		t.Errorf("got:\n%s", got)
 	}
 }
