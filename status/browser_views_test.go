@@ -51,7 +51,7 @@ func checkHistory(b tab) {
 	const isExplained = `$("#because").textContent.includes("example.com/cart") && $("#explain [name=url]").value === "/cart"`
 	b.waitUntil(isExplained)
 	b.run(chromedp.Reload())
-	b.waitUntil(isExplained + ` && $("#explain [name=url]").placeholder === "www.example.com/cart"`)
+	b.waitUntil(isExplained + ` && $("#explain [name=url]").placeholder === "wiki.example.com/cart"`)
 	for i := range views {
 		b.run(chromedp.Evaluate[chromedp.Void]("history.back()"))
 		b.waitUntil(views[len(views)-1-i].shows + ` && !$("#because").textContent`)

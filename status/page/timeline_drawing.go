@@ -95,7 +95,7 @@ func (p page) draw(t *status.Timeline) *drawing {
 		case e.IsTrouble() && len(d.Frames) < maxMarks:
 			frame := a.span(e.At, cmp.Or(e.Until, t.Until), e.Kind)
 			if cmp.Or(e.Until, t.Until).Sub(e.At).Seconds() < 3*t.Step { // a point under it may be a calm one
-				frame.Href = p.entryLink(e)
+				frame.Href, frame.Text = p.entryLink(e), cell.PeriodText(e.At, e.At, p.Now)
 			}
 			d.Frames = append(d.Frames, frame)
 		case e.Kind == status.EntryRelease && len(d.Flags) < maxMarks:
