@@ -110,6 +110,7 @@ func describeOutcome(o *proxy.Outcome) control.CheckResult {
 // remedyByReason has the fixes for the most common values of proxy.Outcome.Reason.
 var remedyByReason = map[string]string{
 	"answer":          "the route sets answer: remove that route if the status is not intended",
+	"maintenance":     "run backhand maintenance off when the work is done",
 	"route":           "add a [[route]] that matches this host and path",
 	"empty":           "run backhand status to see why, then start, enable or undrain a member",
 	"refused":         "run backhand status to see why the members are down, draining or full",

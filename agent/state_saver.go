@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"backhand/agent/internal/cluster/bans"
+	"backhand/agent/internal/cluster/configdrift"
+	"backhand/agent/internal/cluster/maintenance"
 	"backhand/agent/internal/cluster/splits"
 	"backhand/agent/internal/cluster/transports"
 	"backhand/agent/internal/deploy"
@@ -22,8 +24,10 @@ import (
 
 // The files in state_dir that apply to one cluster. The others describe the host.
 var (
-	decisionFiles = []string{splits.TableFile, bans.SharedFile, bans.LocalFile, farmstore.FileName}
-	clusterFiles  = append([]string{splits.RoutesFile, deploy.RosterFile, notify.File, archive.SpellsFile, transports.PeersFile}, decisionFiles...)
+	decisionFiles = []string{splits.TableFile, bans.SharedFile, bans.LocalFile, maintenance.File, farmstore.FileName}
+	clusterFiles  = append([]string{
+		splits.RoutesFile, deploy.RosterFile, notify.File, archive.SpellsFile, transports.PeersFile, configdrift.OutdatedFile,
+	}, decisionFiles...)
 )
 
 // stateSaver is the component that retries failed writes to state_dir.

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"iter"
@@ -46,6 +47,10 @@ func (x *exchange) writeLocalResponse(err error) {
 		}
 	}
 	body, page := []byte(text), x.rules.FindPage(status, true)
+	if closed, ok := errors.AsType[*closedError](err); ok {
+		headers.Add(res, "Retry-After", closed.retryAfter())
+		page = cmp.Or(closed.page, page)
+	}
 	if page == nil && text != "" {
 		page = x.findVisitorPage(status)
 	}
@@ -81,6 +86,9 @@ func (x *exchange) findVisitorPage(status int) *errorpage.Page {
 	isAgentOrOperator := x.hop != nil || x.isLocal || x.req.Has(h1.BackhandHop)
 	if !x.purpose().IsNavigation() || status < http.StatusBadRequest || isAgentOrOperator {
 		return nil
+	}
+	if x.reason == failure.Maintenance {
+		return errorpage.ForMaintenance()
 	}
 	return errorpage.ForVisitor(status, requestID(x))
 }

@@ -80,6 +80,7 @@ type Proxy struct {
 	cfg             Config
 	site            atomic.Pointer[site]
 	bans            atomic.Pointer[filter.Rule]  // nil without bans
+	maintenance     atomic.Pointer[Maintenance]  // nil while all sites are open
 	agentClientTLS  atomic.Pointer[ConnSettings] // see SetAgentTLS
 	agentServerTLS  atomic.Pointer[tls.Config]
 	releaseObserver atomic.Pointer[ReleaseObserver] // nil outside deployments

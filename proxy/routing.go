@@ -61,6 +61,11 @@ func (x *exchange) findRoute() error {
 	if x.trace != nil && x.trace.recording != nil {
 		x.trace.recording.setRoute(x.routes.Terminal())
 	}
+	if m := x.h.maintenance.Load(); m != nil {
+		if err := m.check(x); err != nil {
+			return err
+		}
+	}
 	checksDestination := x.site.table.ChecksDestination(x.routes.Terminal(), req.Host)
 	hasRules := found.HasRules() || checksDestination || x.site.rules != nil || identity != nil ||
 		(x.listener != nil && (x.listener.headerRules != nil || x.listener.ToHTTPS))

@@ -178,7 +178,7 @@ var causeEventStates = map[causeKind]string{
 	causeClosedFarm:       "denied",
 	causeHangingFarm:      EventStateHanging,
 	causeFailedHandshakes: "handshake",
-	causeMaintenance:      "maintenance",
+	causeMaintenance:      eventStateMaintenance,
 }
 
 // incident tracks an event of one or more members. It ends when the last leaves the condition.

@@ -42,6 +42,8 @@ type Info struct {
 	Bans      int    // banned addresses and networks
 	Beats     Beats
 
+	Maintenance []Maintenance
+
 	Copies *Copies // nil unless a route has keep_copies
 
 	Listeners []Listener // names must be unique

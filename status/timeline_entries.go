@@ -37,20 +37,21 @@ type Entry struct {
 
 // The values of Entry.Kind, from the most to the least important.
 const (
-	EntrySlow      = "slow"
-	EntryErrors    = "errors"
-	EntryOverload  = "overload" // without a slow spell
-	EntryHost      = "host"     // it was lost, or failed
-	EntryRelease   = "release"
-	EntryPool      = "pool" // requests waited for a host's workers
-	EntryGap       = "gap"
-	EntryOtherWork = "other_work"
-	EntryRoutine   = "routine" // such as a reload or a drain
+	EntrySlow        = "slow"
+	EntryErrors      = "errors"
+	EntryOverload    = "overload" // without a slow spell
+	EntryHost        = "host"     // it was lost, or failed
+	EntryRelease     = "release"
+	EntryPool        = "pool" // requests waited for a host's workers
+	EntryGap         = "gap"
+	EntryOtherWork   = "other_work"
+	EntryMaintenance = "maintenance"
+	EntryRoutine     = "routine" // such as a reload or a drain
 )
 
 // Rank returns 0 for the most important entries, and a higher number for others.
 func (e Entry) Rank() int {
-	return max(slices.Index([]string{EntrySlow, EntryErrors, EntryOverload, EntryHost, EntryRelease, EntryPool, EntryGap, EntryOtherWork, EntryRoutine}, e.Kind)-1, 0)
+	return max(slices.Index([]string{EntrySlow, EntryErrors, EntryOverload, EntryHost, EntryRelease, EntryMaintenance, EntryPool, EntryGap, EntryOtherWork, EntryRoutine}, e.Kind)-1, 0)
 }
 
 // IsTrouble reports whether visitors have waited or failed.
@@ -208,6 +209,8 @@ func (t *Timeline) newEntry(e Event) Entry {
 		} else if e.Member != "" {
 			text = subject + " was " + state.Label() + " for " + site + " " + Parenthesize(why)
 		}
+	case e.State == eventStateMaintenance:
+		entry.Kind, entry.Label, text = EntryMaintenance, "Maintenance", "Visitors got a maintenance page "+Parenthesize(e.Why)
 	case e.State == eventStatePool:
 		entry.Kind, entry.Label = EntryPool, "Full pool"
 	case e.State == eventStateLoaded:

@@ -318,7 +318,7 @@ func (cs *clusterStatus) clusterCauses() (all []trackedCause) {
 		c.Alert = AlertMember
 		all = append(all, c)
 	}
-	all = append(all, cs.drainedFrontsCause()...)
+	all = slices.Concat(all, cs.drainedFrontsCause(), cs.maintenanceCauses())
 	// A route that turns away a few clients, such as crawlers, is not maintenance.
 	if m := &cs.maintenance; m.traffic.Requests > minMaintenanceRatio*cs.requestRate {
 		routes := tabular.Truncate(human.Printable(strings.Join(slices.Sorted(maps.Keys(m.errorsByMember)), ", ")), 90)
@@ -329,7 +329,8 @@ func (cs *clusterStatus) clusterCauses() (all []trackedCause) {
 		c.More, c.Alert = len(fronts)-len(c.Members), alertMaintenance
 		c.Remedy = "remove that route's answer when you are done, and reload"
 	}
-	if baseline := baselineMedian(cs.history.clusterPoints, func(p historyPoint) float32 { return p.requests }); baseline >= minSignificantRate && cs.requestRate < lowTrafficRatio*baseline && !slices.ContainsFunc(cs.farms, cs.holdsUpRequests) {
+	if baseline := baselineMedian(cs.history.clusterPoints, func(p historyPoint) float32 { return p.requests }); baseline >= minSignificantRate && len(cs.info.Maintenance) == 0 &&
+		cs.requestRate < lowTrafficRatio*baseline && !slices.ContainsFunc(cs.farms, cs.holdsUpRequests) {
 		// Requests count when they end, so the start of a hang looks like a loss of traffic.
 		add(causeKey{kind: causeLowTraffic}, "Unusually few requests are completing",
 			FormatRate(cs.requestRate)+"/s, usually "+FormatRate(baseline)+"/s: requests hang, or fewer arrive", time.Time{})

@@ -27,7 +27,10 @@ type View struct {
 
 	Certificates []Certificate `json:"certificates,omitempty"`
 
-	Bans      int     `json:"bans,omitempty"`   // banned addresses and networks
+	Bans int `json:"bans,omitempty"` // banned addresses and networks
+
+	Maintenance []Maintenance `json:"maintenance,omitempty"`
+
 	Copies    *Copies `json:"copies,omitempty"` // nil without keep_copies
 	Requests  uint64  `json:"requests"`
 	Beats     Beats   `json:"beats"`
@@ -140,6 +143,7 @@ func NewView(s *node.Snapshot, info Info, now time.Time) View {
 		}
 		v.Routes = append(v.Routes, rv)
 	}
+	v.Maintenance = info.Maintenance
 	v.Bans, v.SharedAddresses = info.Bans, newSharedAddresses(info.SharedAddresses)
 	v.Copies = info.Copies
 	v.DNSAddresses = newDNSAddresses(info.DNSAddresses)

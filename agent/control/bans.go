@@ -5,9 +5,6 @@ import (
 	"errors"
 	"net/http"
 	"time"
-
-	"backhand/agent/internal/process/component"
-	"backhand/gossip/pace"
 )
 
 // BanCommand bans or unbans an address or network.
@@ -59,12 +56,7 @@ type Ban struct {
 
 // Ban runs the command on all agents that can be reached. It waits up to 20 s for an upgrade.
 func (c *Client) Ban(ctx context.Context, cmd BanCommand) (report BanReport, err error) {
-	for tries := 1; ; tries++ {
-		err = c.Call(ctx, http.MethodPost, "/ban", cmd, &report)
-		if !errors.Is(err, component.ErrUpgrading) || tries == 100 || !pace.Sleep(ctx, 200*time.Millisecond) {
-			return report, err
-		}
-	}
+	return report, c.callAfterUpgrade(ctx, http.MethodPost, "/ban", cmd, &report)
 }
 
 // Bans returns the bans that the agent knows, sorted by address.

@@ -18,6 +18,7 @@ import (
 	"backhand/agent/config"
 	"backhand/agent/internal/process/component"
 	"backhand/agent/internal/process/hostnet"
+	"backhand/gossip/pace"
 	"backhand/gossip/wire"
 	"backhand/proxy"
 	"backhand/status"
@@ -120,6 +121,16 @@ func (c *Client) Call(ctx context.Context, method, path string, in, out any) err
 		return nil
 	}
 	return json.NewDecoder(res.Body).Decode(out)
+}
+
+// callAfterUpgrade is like Call, but waits up to 20 s for an upgrade of the agent.
+func (c *Client) callAfterUpgrade(ctx context.Context, method, path string, in, out any) error {
+	for tries := 1; ; tries++ {
+		err := c.Call(ctx, method, path, in, out)
+		if !errors.Is(err, component.ErrUpgrading) || tries == 100 || !pace.Sleep(ctx, 200*time.Millisecond) {
+			return err
+		}
+	}
 }
 
 // ResponseError returns the error that a response other than 200 stands for.

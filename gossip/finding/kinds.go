@@ -312,6 +312,20 @@ var (
 			"descriptor or memory limit, or a feature used up its share of the memory.",
 		Fix: "Raise the limit. See [limits](limits.md).",
 	})
+	Maintenance = declare(Kind{
+		Name:    "maintenance",
+		Meaning: "The list of sites in maintenance cannot be exchanged with another agent.",
+		Fix:     "Follow the remedy in the finding.",
+	})
+	Outdated = declare(Kind{
+		Name:           "outdated",
+		Headline:       "A front has outdated files",
+		IsClusterWide:  true,
+		Meaning:        "`backhand apply` could not reach a front, which still has older files.",
+		Fix:            "Run `backhand apply` again once that front is back.",
+		SendsNoMessage: true,
+		SparesVisitors: true,
+	})
 	RoutesDiffer = declare(Kind{
 		Name: "routes_differ",
 		Meaning: "Another front has had different routes for the same site, or different sites " +

@@ -36,9 +36,18 @@ func ForVisitor(status int, requestID string) *Page {
 	case status < http.StatusInternalServerError:
 		title, advice = "That did not work", "Please check the address, or go back and try again."
 	}
+	return newVisitorPage(title, advice, fmt.Sprintf("Error %d<br>Request ID: %s", status, html.EscapeString(requestID)))
+}
+
+// ForMaintenance returns the page of a site that its operator has closed.
+func ForMaintenance() *Page {
+	return newVisitorPage("We will be back soon", "This site is closed for maintenance. Please try again later.", "")
+}
+
+func newVisitorPage(title, advice, smallPrint string) *Page {
 	body := fmt.Appendf(nil, Markup+"<title>%s</title>\n"+BodyTag+`<h1 style="font-size: 1.5rem">%[1]s</h1>
 <p>%s</p>
-<p style="font-size: .8rem; opacity: .7">Error %d<br>Request ID: %s</p>
-`, title, advice, status, html.EscapeString(requestID))
+<p style="font-size: .8rem; opacity: .7">%s</p>
+`, title, advice, smallPrint)
 	return &Page{ContentType: "text/html; charset=utf-8", Body: body}
 }

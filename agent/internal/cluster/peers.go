@@ -52,3 +52,6 @@ func MayBeLoadBalancer(n *node.Node) bool {
 	}
 	return len(n.Services) == 0 || n.Stats.Dispatched > 0 || slices.ContainsFunc(n.Access, isOtherFarm)
 }
+
+// IsFront reports whether a node has routes for clients, as far as its beats tell.
+func IsFront(n *node.Node) bool { return IsCallable(n) && MayBeLoadBalancer(n) }

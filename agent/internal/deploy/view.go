@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -92,7 +93,9 @@ func (d *Deployer) narrowView(v rollout.View, h *deployment, s *node.Snapshot) *
 			}
 		}
 	}
-	v.Peers = slices.Clone(v.Peers)
+	v.Peers = slices.DeleteFunc(slices.Clone(v.Peers), func(p rollout.Peer) bool {
+		return p.Silent && slices.Contains(strings.Fields(h.Request.Absent), p.ID)
+	})
 	for i, p := range v.Peers {
 		p.HasRelease = hasRelease[p.ID]
 		v.Peers[i] = p.For(v.Farms)

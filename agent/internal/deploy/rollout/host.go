@@ -22,6 +22,9 @@ type Request struct {
 	Farm           string        `json:"farm,omitempty"` // "" for all farms
 	InPlace        bool          `json:"in_place,omitempty"`
 	VerdictTimeout time.Duration `json:"verdict_timeout,omitempty"` // 0 for the default
+	// Absent has the IDs of hosts that the operator's command has found to be off, separated by spaces.
+	// While they are silent, the deployment does not wait for them.
+	Absent string `json:"absent,omitempty"`
 }
 
 // Record is the state that must be on disk before it is announced. Other versions read the keys.

@@ -99,7 +99,7 @@ func IsSuccess(o *proxy.Outcome) bool {
 
 func isFailure(o *proxy.Outcome, status int) bool {
 	switch o.Reason {
-	case "answer", "reload", "idle": // these are intended
+	case "answer", "maintenance", "reload", "idle": // these are intended
 		return false
 	case "broken":
 		return !o.Stream

@@ -56,13 +56,19 @@ type assessment struct {
 }
 
 // assess returns the problems that the operator should hear of. away names the nodes that an
-// operator has drained and shut down. Their absence, and its consequences, are no news.
-func assess(v *status.View, away []string) (a assessment) {
+// operator has drained and shut down. Their absence, and its consequences, are no news. Neither
+// is a problem of a farm that is closed for maintenance, unless isKnown holds for it.
+func assess(v *status.View, away []string, isKnown func(alert) bool) (a assessment) {
 	for _, c := range v.Verdict.Causes {
 		isOfAwayNode := len(c.Members) > 0 && c.More == 0 &&
 			!slices.ContainsFunc(c.Members, func(name string) bool { return !slices.Contains(away, name) })
 		isExpected := isOfAwayNode || (len(away) > 0 && finding.ByName(c.Finding).FollowsLostHost)
 		isOpenAlert := c.Alert != "" && c.Until.IsZero()
+		if isOpenAlert && v.IsClosed(c.Farm) {
+			var alone assessment
+			alone.addCause(c, v)
+			isOpenAlert = slices.ContainsFunc(alone.alerts, isKnown)
+		}
 		if isOpenAlert && (!isExpected || c.Level == finding.LevelErrors) {
 			a.addCause(c, v)
 		}

@@ -12,7 +12,7 @@ import (
 func describeAll(causes ...status.Cause) Message {
 	v := &status.View{Cluster: "web", Verdict: status.Verdict{Causes: causes}}
 	v.Agent.Name = "www3"
-	return assess(v, nil).describe(v, false, func(status.Cause) bool { return true })
+	return assess(v, nil, nil).describe(v, false, func(status.Cause) bool { return true })
 }
 
 func TestMessageLeadsWithTheLikelyCause(t *testing.T) {
@@ -87,7 +87,7 @@ func TestOutageNamesAllSitesAndAdvisesOnce(t *testing.T) {
 		})
 	}
 	v.Agent.Name = "lb1"
-	m := assess(v, nil).describe(v, false, func(status.Cause) bool { return true })
+	m := assess(v, nil, nil).describe(v, false, func(status.Cause) bool { return true })
 	const want = `- All hosts of these sites are failing.
   Pages of www.blog.example are failing: returns 500
   Failing: GET / on www.blog.example

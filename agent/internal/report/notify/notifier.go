@@ -202,7 +202,7 @@ func (n *Notifier) tick(ctx context.Context, deliver DeliverFunc) {
 
 // trackProblems updates n.problems from a view, and returns their keys.
 func (n *Notifier) trackProblems(view *status.View, now time.Time) []key {
-	a := assess(view, n.cfg.Away())
+	a := assess(view, n.cfg.Away(), func(o alert) bool { return n.problems[o.key] != nil })
 	n.assessment = a
 	maps.DeleteFunc(n.problems, func(_ key, p *problem) bool { return now.Sub(p.seenAt) > maxGap })
 	n.trackRedFarms(view, now)

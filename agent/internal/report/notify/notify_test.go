@@ -206,7 +206,7 @@ func TestRecoveryNamesEachSiteOnce(t *testing.T) {
 		{Text: "Pages of b.test are failing", Alert: status.AlertFarm, Farm: "web", Sites: []string{"b.test"}},
 		{Text: label + " are down", Alert: status.AlertOutage, Farm: "web", IsOfAllSites: true},
 	}
-	sites := slices.Compact(slices.Sorted(slices.Values(assess(v, nil).sites)))
+	sites := slices.Compact(slices.Sorted(slices.Values(assess(v, nil, nil).sites)))
 	const want = "Each site has recovered: a.test; b.test; c.test"
 	if got := (assessment{}).describeRecovery(v, nil, sites).Title; got != want {
 		t.Errorf("got %q, want %q", got, want)

@@ -78,7 +78,7 @@ func classify(o *proxy.Outcome) class {
 	switch {
 	case o.ReplacedStatus != 0:
 		return serverError
-	case o.Status < http.StatusBadRequest && o.Err == nil, o.Reason == "reload":
+	case o.Status < http.StatusBadRequest && o.Err == nil, o.Reason == "reload", o.Reason == "maintenance":
 		return succeeded
 	case o.Status >= http.StatusInternalServerError, o.Reason == "broken":
 		return serverError

@@ -74,13 +74,14 @@ const (
 	StreamIdle
 	ReloadPage
 	Copy
+	Maintenance
 	numReasons
 )
 
 // IsIntended reports whether the reason is a deliberate response rather than an error.
 func (r Reason) IsIntended() bool {
 	return r == RedirectToMember || r == ServerOptions || r == RouteRedirect || r == RouteResponse ||
-		r == HTTP1Required || r == ReloadPage || r == Copy
+		r == HTTP1Required || r == ReloadPage || r == Copy || r == Maintenance
 }
 
 // IsFaultOfFarm reports whether the request was admitted, and its farm has failed to respond.
@@ -173,6 +174,8 @@ var responses = [numReasons]struct {
 		"response_head)."},
 	// Only a front sees this text. Its client gets the page of package reloadpage.
 	ReloadPage: {"reload", http.StatusServiceUnavailable, "Farm {farm} is busy; reload the page."},
+
+	Maintenance: {"maintenance", http.StatusServiceUnavailable, "This site is closed for maintenance."},
 
 	NoRoute:  {"route", http.StatusNotFound, "No route matches this host and path."},
 	NoMember: {"empty", http.StatusServiceUnavailable, "No member of farm {farm} is available."},

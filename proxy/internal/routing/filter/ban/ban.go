@@ -35,13 +35,13 @@ func (l List) Admit(r *filter.Request) error {
 // Rejects reports whether Admit would return an error.
 func (l List) Rejects(head *h1.Request, client netip.Addr, now time.Time) bool {
 	_, isBanned := l(client, now)
-	return isBanned && !isChallenge(head)
+	return isBanned && !IsChallenge(head)
 }
 
-// isChallenge reports whether a request is an ACME http-01 challenge, which may be meant for a
+// IsChallenge reports whether a request is an ACME http-01 challenge, which may be meant for a
 // member's ACME client. It must have nothing else, so that a banned client can neither reach
 // another path with it nor try credentials.
-func isChallenge(head *h1.Request) bool {
+func IsChallenge(head *h1.Request) bool {
 	token, ok := bytes.CutPrefix(head.Path, []byte(urlpath.ACMEChallenge))
 	isInvalid := func(r rune) bool {
 		return !(('a' <= r && r <= 'z') || ('A' <= r && r <= 'Z') || ('0' <= r && r <= '9') || r == '-' || r == '_')
