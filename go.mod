@@ -28,7 +28,7 @@ require (
 	github.com/prometheus/procfs v0.23.0 // reads /proc: the load of the host, and other processes
 	github.com/quic-go/qpack v0.6.0 // HTTP/3: header compression
 	github.com/quic-go/quic-go v0.67.0 // HTTP/3: the QUIC transport; tests: its HTTP/3 client
-	github.com/rogpeppe/go-internal v1.16.0 // the diff that setup prints; tests: command scripts (testscript)
+	github.com/rogpeppe/go-internal v1.16.0 // the diffs that setup and apply print; tests: command scripts (testscript)
 	github.com/tg123/go-htpasswd v1.2.5 // verifies htpasswd password hashes for basic authentication
 	github.com/urfave/cli/v2 v2.27.7 // parses the command line
 	github.com/vishvananda/netlink v1.3.1 // adds and removes shared addresses, and looks up sockets
@@ -41,6 +41,7 @@ require (
 	golang.org/x/crypto v0.62.0 // XChaCha20-Poly1305 to encrypt beats; cryptobyte to parse farm notes
 	golang.org/x/net v0.65.0 // multicast socket options, HPACK tables and the public suffix list
 	golang.org/x/sys v0.51.0 // socket options and terminal size; tests: namespaces
+	golang.org/x/term v0.49.0 // reads the password for sudo without showing it
 	golang.org/x/text v0.45.0 // decodes UTF-16 files, and knows the width of characters in a terminal
 	google.golang.org/grpc v1.86.0 // tests: gRPC calls through the proxy
 	pgregory.net/rapid v1.3.0 // tests: property-based testing

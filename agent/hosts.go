@@ -1,12 +1,14 @@
 package agent
 
 import (
+	"net/netip"
 	"slices"
 	"time"
 
 	"backhand/agent/control"
 	"backhand/agent/internal/cluster"
 	"backhand/gossip/node"
+	"backhand/status"
 )
 
 // listHosts returns the hosts for the commands that work on the whole cluster.
@@ -22,6 +24,10 @@ func (a *Agent) listHosts() []control.Host {
 	if n := a.self.Load(); n != nil {
 		self.IsOut, self.Visitors = isOut(n), float64(n.Stats.Dispatched)
 	}
+	_, info := a.statusInfo()
+	self.HoldsAddress = slices.ContainsFunc(info.SharedAddresses, func(s status.SharedAddress) bool {
+		return slices.Contains(s.Holders, self.Name)
+	})
 	all := []control.Host{self}
 	for _, n := range a.gossip.Matching(func(n *node.Node) bool { return !n.Untrusted }) {
 		h := control.Host{
@@ -32,6 +38,12 @@ func (a *Agent) listHosts() []control.Host {
 			h.Farms = append(h.Farms, s.Farm)
 		}
 		all = append(all, h)
+	}
+	for _, id := range a.deployer.Remembered() { // deployments wait for these too
+		if !slices.ContainsFunc(all, func(h control.Host) bool { return h.ID == id.ID }) {
+			addr, _ := netip.ParseAddrPort(id.Addr)
+			all = append(all, control.Host{ID: id.ID, Name: id.Name, Address: addr.Addr(), Farms: id.Farms, IsFront: id.Balancer, IsSilent: true})
+		}
 	}
 	return all
 }

@@ -10,6 +10,7 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -22,12 +23,14 @@ type Deployment struct {
 	// Run installs the new version. Unless InPlace is set, the host is out of service meanwhile. It
 	// is called at most once, in the caller's process, and may restart or upgrade the agent.
 	// Required.
-	Run func(context.Context) error
+	Run func(context.Context) error `json:"-"`
 	// Report, if not nil, receives a line of text for each step and for each reason to wait.
-	Report func(line string)
+	Report func(line string) `json:"-"`
 	// BeforeRun, if not nil, is called as soon as an interruption would leave the host out of
 	// service. That is before Report announces Run.
-	BeforeRun func()
+	BeforeRun func() `json:"-"`
+	// OnEnd, if not nil, receives the last state of a deployment that has ended.
+	OnEnd func(DeployProgress) `json:"-"`
 
 	User    string // user who issued the command
 	Version string // becomes the node's label "version" once Run has succeeded; "" keeps the label
@@ -37,6 +40,8 @@ type Deployment struct {
 	Farm    string // limits the deployment to one farm; "" for all that the host serves
 	InPlace bool   // the host is not drained, and requests that cannot connect wait for the application
 
+	// Absent has the IDs of hosts that are known to be off. The deployment does not wait for them.
+	Absent []string
 	// AwaitVerdict makes Deploy wait until real requests have shown whether the release works, and
 	// return an error if it does not. The agent judges the release in any case.
 	AwaitVerdict bool
@@ -68,6 +73,7 @@ func (c *Client) Deploy(ctx context.Context, d Deployment) error {
 		ID: max(rand.Uint64(), 1), User: d.User, Version: d.Version, MaxOut: max(d.MaxOut, 1),
 		Force: d.Force, Grace: d.Grace, DrainTimeout: d.DrainTimeout, CutRequests: d.CutRequests,
 		HealthTimeout: d.HealthTimeout, Farm: d.Farm, InPlace: d.InPlace, VerdictTimeout: d.VerdictTimeout,
+		Absent: strings.Join(d.Absent, " "),
 	}}
 	if s.Report == nil {
 		s.Report = func(string) {}
@@ -169,6 +175,9 @@ const failedHostAdvice = "this host stays drained while it is unhealthy or anoth
 // finish returns the result of a deployment that has ended.
 func (s *deploySession) finish(p DeployProgress) error {
 	s.reportNews(p)
+	if s.OnEnd != nil {
+		s.OnEnd(p)
+	}
 	switch {
 	case p.Error != "" && s.result == nil:
 		return fmt.Errorf("%s; the command was not run", p.Error)

@@ -35,3 +35,9 @@ type DeployProgress struct {
 
 // StepJudging describes a deployment whose host is back in service, and has no verdict yet.
 const StepJudging = "judging the release by its requests"
+
+// IsGood reports whether requests have shown that the release works.
+func (p DeployProgress) IsGood() bool { return p.Verdict == rollout.Good }
+
+// IsThin reports whether too few pages were tried for a verdict.
+func (p DeployProgress) IsThin() bool { return p.Verdict == rollout.Thin }

@@ -16,6 +16,8 @@ type Host struct {
 	IsFront  bool       `json:"front"`  // as far as its beats tell
 	IsSilent bool       `json:"silent"` // its agent is stopped, or cannot be heard
 	IsOut    bool       `json:"out"`    // it is drained, or one of its origins is down
+	// HoldsAddress is set if it has a shared address. It is known only for the agent's own host.
+	HoldsAddress bool `json:"holds_address"`
 	// Visitors is the rate of the requests that it passes on as a front.
 	Visitors float64 `json:"visitors"`
 }

@@ -18,7 +18,10 @@ func commandGroups() []commandGroup {
 			topCommand(),
 			historyCommand(),
 			eventsCommand(),
+			applyCommand(),
 			deployCommand(),
+			rollbackCommand(),
+			maintenanceCommand(),
 			drainCommand(),
 			undrainCommand(),
 			banCommand(),
@@ -36,6 +39,7 @@ func commandGroups() []commandGroup {
 			runCommand(),
 			announceCommand(),
 			addressesCommand(),
+			assistCommand(),
 		}},
 		{"Diagnosing and maintaining a cluster", []*cli.Command{
 			doctorCommand(),

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/prometheus/procfs"
-	"github.com/urfave/cli/v2"
 )
 
 // The command of a killed deploy keeps running. If the host returned to service meanwhile, the
@@ -100,11 +99,7 @@ func findOrphanInFile(path string) (pid int) {
 }
 
 // checkNoOrphan returns an error if the command of a killed deploy is still running on this host.
-func checkNoOrphan(c *cli.Context) error {
-	dir, err := stateDirFromFlags(c)
-	if err != nil {
-		return err
-	}
+func checkNoOrphan(dir string) error {
 	for began := time.Now(); ; time.Sleep(100 * time.Millisecond) {
 		pid := findOrphan(dir)
 		if pid == 0 {

@@ -156,7 +156,11 @@ func isLocalNode(c *cli.Context, a *control.Client, name string) bool {
 // --force if it is the only member of its farm: shutdown scripts of single servers rely on that.
 func sendNodeCommand(c *cli.Context, a *control.Client, name, action string) (control.NodeStatus, error) {
 	if action == "undrain" && isLocalNode(c, a, name) {
-		if err := checkNoOrphan(c); err != nil {
+		dir, err := stateDirFromFlags(c)
+		if err != nil {
+			return err
+		}
+		if err := checkNoOrphan(dir); err != nil {
 			return control.NodeStatus{}, err
 		}
 	}

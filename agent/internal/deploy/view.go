@@ -254,3 +254,11 @@ func (d *Deployer) Forget(matches func(*node.Node) bool) (forgotten []string) {
 	}
 	return forgotten
 }
+
+// Remembered returns the members and fronts of this host's farms, including those that have long been
+// silent.
+func (d *Deployer) Remembered() []rollout.Identity {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.roster.List()
+}

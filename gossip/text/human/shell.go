@@ -28,3 +28,12 @@ func NodeArgument(name, addressOrID string) string {
 	}
 	return ShellWord(addressOrID)
 }
+
+// ShellWords returns a command line for a shell.
+func ShellWords(words []string) string {
+	quoted := make([]string, len(words))
+	for i, w := range words {
+		quoted[i] = ShellWord(w)
+	}
+	return strings.Join(quoted, " ")
+}

@@ -15,8 +15,9 @@ import (
 )
 
 const (
-	certbotDir     = "/etc/letsencrypt"
-	deployHookFile = "renewal-hooks/deploy/backhand" // in certbot's directory
+	certbotDir         = "/etc/letsencrypt"
+	deployHookFile     = "renewal-hooks/deploy/backhand" // in certbot's directory
+	certificateDirName = "certificates"                  // beside the configuration file
 )
 
 // certbot is certbot's configuration on this host.

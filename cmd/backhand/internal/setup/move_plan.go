@@ -61,7 +61,7 @@ func planMove(ctx context.Context, program string, port uint16, configDir string
 	}
 	var certbotEdits []fileEdit
 	if len(sites.certificateFiles) > 0 && usesHTTPSPort(program) {
-		certbotEdits, err = m.planHTTPS(sites, filepath.Join(configDir, "certificates"))
+		certbotEdits, err = m.planHTTPS(sites, filepath.Join(configDir, certificateDirName))
 		if err != nil {
 			return nil, err
 		}
