@@ -157,10 +157,10 @@ func isLocalNode(c *cli.Context, a *control.Client, name string) bool {
 func sendNodeCommand(c *cli.Context, a *control.Client, name, action string) (control.NodeStatus, error) {
 	if action == "undrain" && isLocalNode(c, a, name) {
 		dir, err := stateDirFromFlags(c)
-		if err != nil {
-			return err
+		if err == nil {
+			err = checkNoOrphan(dir)
 		}
-		if err := checkNoOrphan(dir); err != nil {
+		if err != nil {
 			return control.NodeStatus{}, err
 		}
 	}

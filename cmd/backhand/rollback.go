@@ -5,7 +5,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"backhand/cmd/backhand/internal/release"
+	"backhand/cmd/backhand/internal/releases"
 )
 
 func rollbackCommand() *cli.Command {
@@ -23,8 +23,8 @@ func rollbackCommand() *cli.Command {
 			if c.IsSet("farm") && c.String("farm") == "" {
 				return usagef("rollback: --farm is empty")
 			}
-			settings := release.Job{User: currentUserName(), Force: c.Bool("force"), TurnTimeout: c.Duration("timeout")}
-			return withMembers(c, c.String("farm"), func(ctx context.Context, members *release.Cluster) error {
+			settings := releases.Job{User: currentUserName(), Force: c.Bool("force"), TurnTimeout: c.Duration("timeout")}
+			return withMembers(c, c.String("farm"), func(ctx context.Context, members *releases.Cluster) error {
 				return members.Rollback(ctx, settings, c.Bool("dry-run"))
 			})
 		}),

@@ -34,12 +34,14 @@ func testSSHRecipe(t *testing.T) {
 	deployWithSSHScript(s)
 }
 
-// deployWithSSHScript uses the manual's deploy.sh, which rolls back by itself.
+// deployWithSSHScript uses the manual's deploy.sh.
 func deployWithSSHScript(s *recipeSite) {
 	s.installRecipe(s.ci, "deploy.sh")
 	s.startVisitors()
-	s.wantSuccess("./deploy.sh v2 v1")
-	s.wantBadReleaseStopped("./deploy.sh v3 v2")
+	withAgent := func(command string) string { return "ssh-agent sh -c 'ssh-add -q; " + command + "'" }
+	s.wantSuccess(withAgent("./deploy.sh v2"))
+	s.wantBadReleaseStopped(withAgent("./deploy.sh v3"))
+	s.wantSuccess(withAgent("ssh -A deploy@web2 backhand rollback"))
 	s.waitForRelease("v2")
 }
 

@@ -30,7 +30,7 @@ import (
 // TestFirstCluster follows contrib/docs/first-cluster.md on four hosts with systemd. It applies
 // every code block of the page, and checks after each section what that section promises.
 func TestFirstCluster(t *testing.T) {
-	lab.Need(t, "root", "ip", "nft", "systemd-analyze")
+	lab.Need(t, "root", "ip", "nft", "systemd-analyze", "ssh", "sshd", "sudo")
 	c := startFirstCluster(t)
 
 	c.follow("The front and its members")
@@ -45,7 +45,6 @@ func TestFirstCluster(t *testing.T) {
 	c.expectMap(c.urlIn("The cluster map"))
 
 	c.follow("A backup front")
-	c.follow("Copying the files")
 	c.expectChains(c.fronts[1])
 	c.waitForPage(sharedV4, "http://"+sharedV4+"/")
 	c.fronts[0].runUntilSuccess("backhand addresses --list | grep 'holder: front.*standby: front'")
@@ -100,7 +99,6 @@ type firstCluster struct {
 	sections        map[string]string // the text by heading, until follow has applied it
 	record          *dns.A            // set by the page's zone block
 	printed         string            // the output of all commands so far
-	copyCommand     string            // the line that copies the files to the second front
 }
 
 // installAgent installs /mnt/backhand and its services as the package does. TestPackages covers
@@ -111,14 +109,14 @@ const installAgent = `install /mnt/backhand /usr/local/bin; ln -s /usr/local/bin
 	sed -i 's/^DynamicUser=yes/&\nSupplementaryGroups=backhand-keys/' /etc/systemd/system/backhand*
 	systemctl daemon-reload`
 
-// clusterFirewall opens only the ports that the page lists. The agents must guard the map themselves.
+// clusterFirewall opens only ssh and the ports that the page lists. The agents must guard the map themselves.
 const clusterFirewall = `nft 'table inet guide { chain input {
 	type filter hook input priority 0; policy drop
 	iif lo accept
 	ct state established,related accept
 	ip protocol igmp accept
 	ip saddr 10.58.4.0/24 tcp dport 80 accept
-	tcp dport 4445 accept
+	tcp dport { 22, 4445 } accept
 	ip saddr 10.58.4.0/24 udp dport 4445 accept
 }; }'`
 
@@ -143,6 +141,8 @@ func startFirstCluster(t *testing.T) *firstCluster {
 		c.writeFile(h, "/etc/ssl/certs/ca-certificates.crt", string(roots))
 		hosts = append(hosts, h)
 	}
+	addOperator(t, hosts...)
+	hosts[0].run(fmt.Sprintf("echo %v front2 >>/etc/hosts", hosts[1].Addr))
 	c.fronts = hosts[:2]
 	c.members = hosts[2:]
 	for _, h := range c.fronts {
@@ -227,9 +227,6 @@ func (c *firstCluster) writeFile(h *scratchHost, name, text string) {
 // hostsNamed returns the hosts for a name on the page.
 func (c *firstCluster) hostsNamed(name string) []*scratchHost {
 	c.t.Helper()
-	if name == "members" {
-		return c.members
-	}
 	for _, h := range slices.Concat(c.fronts, c.members) {
 		if h.name == name {
 			return []*scratchHost{h}
@@ -247,7 +244,6 @@ func (c *firstCluster) follow(heading string) (output string) {
 	if blocks == nil {
 		c.t.Fatalf("the page has no section %q with code", heading)
 	}
-	copiesFiles := strings.Contains(c.sections[heading], "(#copying-the-files)")
 	delete(c.sections, heading)
 	for _, block := range blocks {
 		switch language, text := block[1], block[2]; language {
@@ -263,9 +259,6 @@ func (c *firstCluster) follow(heading string) (output string) {
 			c.t.Fatalf("cannot apply this block of %q:\n%s", heading, block[0])
 		}
 	}
-	if copiesFiles {
-		output += c.runCommands(c.copyCommand)
-	}
 	c.t.Logf("%s:\n%s", heading, output)
 	return output
 }
@@ -280,9 +273,6 @@ func (c *firstCluster) runCommands(block string) (output string) {
 			command = strings.TrimSpace(command) + " --acme-directory https://ca.example.com:14000/dir\n"
 		}
 		local, remote, hasSSH := strings.Cut(command, " | ssh ")
-		if strings.HasPrefix(local, "sudo tar") {
-			c.copyCommand = line
-		}
 		for _, h := range c.hostsNamed(prompt) {
 			out := h.run(withoutSudo + local)
 			if hasSSH {

@@ -73,6 +73,7 @@ func startGrowingSite(t *testing.T, deb, siteAddress string, records ...string) 
 		h.runUntilSuccess("curl -fs 127.0.0.1:8080")
 		s.www = append(s.www, h)
 	}
+	addOperator(t, s.www...)
 	return s
 }
 
@@ -81,9 +82,7 @@ func (s *growingSite) guide(heading string) string {
 	return strings.TrimSuffix(manualBlock(s.t, "three-servers.md#"+heading+"\n", "sh"), "\n")
 }
 
-const withoutSudo = `cd /root; sudo() { "$@"; }; `
-
-// follow runs commands on h, and then the ones for other hosts that they print.
+// follow runs commands on h, and then the one for the other hosts that they print.
 func (s *growingSite) follow(h *scratchHost, commands, input string) string {
 	s.t.Helper()
 	out, err := h.tryRun(withoutSudo+commands, input)
@@ -91,10 +90,8 @@ func (s *growingSite) follow(h *scratchHost, commands, input string) string {
 	if strings.Contains(out, "FAIL") || strings.Contains(out, "warning") {
 		s.t.Errorf("a command reports a problem:\n%s", out)
 	}
-	for _, m := range regexp.MustCompile(`(?m)^  (sudo tar .*) \| ssh (\S+) '(.*)'$`).FindAllStringSubmatch(out, -1) {
-		i := slices.IndexFunc(s.www, func(h *scratchHost) bool { return strings.Contains(h.run("ip address"), m[2]+"/") })
-		_, err := s.www[i].tryRun(withoutSudo+m[3], h.run(withoutSudo+m[1]))
-		s.must(err)
+	if printed := regexp.MustCompile(`(?m)^  backhand apply.*`).FindString(out); printed != "" {
+		s.t.Log(s.follow(h, printed, ""))
 	}
 	return out
 }

@@ -5,10 +5,8 @@ import (
 	"fmt"
 	"maps"
 	"net/netip"
-	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"backhand/agent/config"
 	"backhand/gossip/text/human"
@@ -20,25 +18,9 @@ func (w *wizard) printCopySteps(old *config.Config) {
 	cfg := w.parsed
 	view, _ := w.env.View(w.ctx, w.opt.ConfigPath) // it is empty without an agent
 	alike, unlike := groupByRole(&view)
-	if len(cfg.Hosts) > 0 { // some may be new
-		alike = nil
-	}
 	for _, h := range cfg.Hosts {
 		if h[0] != cfg.Node.Address.Addr() && !slices.Contains(unlike, h[0]) && !w.isAddedToWatch(h) {
-			alike = append(alike, h[len(h)-1])
-		}
-	}
-	recipients := "the hosts with the same roles"
-	if len(cfg.Serve) == 0 {
-		recipients = "the other fronts, and never to a web server"
-	}
-	_, err := os.Stat(filepath.Join(certbotDir, deployHookFile))
-	usesCertbot := err == nil
-	hasOwnAddress := strings.Contains(w.text.value("node", "address"), cfg.Node.Address.String()) && len(cfg.Hosts) == 0
-	edits := w.listEditCommands()
-	printEdits := func() {
-		if len(edits) > 0 {
-			fmt.Fprintf(w.out, "\nOn each other host, first let its web server pass on the visitor:\n  %s\n", strings.Join(edits, " && "))
+			alike = append(alike, h[0])
 		}
 	}
 	knowsNoOther := len(view.Rows) > 0 && len(cfg.Hosts)+len(cfg.Addresses.Shared)+len(alike)+len(unlike) == 0
@@ -48,32 +30,19 @@ func (w *wizard) printCopySteps(old *config.Config) {
 	case w.config.Origin != "" && (len(cfg.Route) == 0 || len(w.config.Domains) == 0):
 		fmt.Fprintf(w.out, "\nRepeat this command on each other host that runs the application. If the farm is new, then run\n"+
 			"'backhand setup --domain %s --farm %s' on a front.\n", cmp.Or(cmp.Or(w.config.Domains...), "NAME"), w.config.Farm)
-	case usesCertbot || cfg.Node.AnnounceOnly:
+	case w.config.Origin != "" && findServe(old, w.config.Farm) != nil: // apply leaves a [[serve]] alone
+		fmt.Fprintln(w.out, "\nRepeat this command on each other host that runs the application.")
+	case usesCertbot() || cfg.Node.AnnounceOnly || len(cfg.Route) == 0 || filepath.Base(filepath.Dir(w.opt.ConfigPath)) != "backhand":
 		fmt.Fprintln(w.out, "\nThe files of this host do not fit the others. Repeat this command on each "+
 			"running host,\nand set up a new one with a --peer for each entry of hosts.")
-	case hasOwnAddress:
-		printEdits()
-		fmt.Fprintf(w.out, "\nCopy %s, the files that it includes and its secrets to %s.\n"+
-			"Then restore node.address there, and reload their agents.\n", w.opt.ConfigPath, recipients)
-	case !w.canUseService():
-		printEdits()
-		fmt.Fprintf(w.out, "\nCopy %s, the files that it includes, and its secrets (keys, acme.secret and dns.key, where they\n"+
-			"exist) to %s. Then start or reload their agents.\n", w.opt.ConfigPath, recipients)
 	default:
 		fmt.Fprintln(w.out)
 		if w.config.Origin != "" {
 			fmt.Fprintln(w.out, "Start the application on each host.")
-		} else if len(w.opt.AddPeers) > 0 && !w.opt.WatchOnly {
+		} else if len(w.opt.AddPeers) > 0 && !w.opt.WatchOnly && len(cfg.Serve) > 0 {
 			fmt.Fprintln(w.out, "Install backhand on each new host, and start the application.")
 		}
-		fmt.Fprintf(w.out, "Copy the configuration and the secrets to %s:\n", recipients)
-		if len(alike) == 0 {
-			fmt.Fprintln(w.out, " ", w.copyCommand("HOST", edits))
-		}
-		for _, addr := range alike {
-			fmt.Fprintln(w.out, " ", w.copyCommand(addr.String(), edits))
-		}
-		fmt.Fprintln(w.out, "If sudo needs a password there, see three-servers.md in the manual.")
+		fmt.Fprintf(w.out, "Give the other fronts these files, without sudo:\n  %s\n", w.formatApplyCommand(old, len(alike) > 0))
 	}
 	if w.opt.WatchOnly { // the new hosts get neither these files nor a DNS record
 		if len(unlike) > 0 {
@@ -116,30 +85,19 @@ func groupByRole(view *status.View) (alike, others []netip.Addr) {
 	return alike, others
 }
 
-// listEditCommands returns the commands that give another host the edits of this one's nginx or Apache.
-// A new host or site needs them before it gets requests, or strangers could open its local pages.
-func (w *wizard) listEditCommands() (all []string) {
-	addsWebServer := len(w.opt.AddPeers) > 0 && !w.opt.WatchOnly
-	for _, serve := range w.parsed.Serve {
-		if !addsWebServer && (w.config.Origin == "" || serve.Farm != w.config.Farm) {
-			continue
-		}
-		if e, _ := planOriginEdit(w.ctx, serve, audience{}); e != nil {
-			all = append(all, "sudo "+formatEditCommand(serve))
+// formatApplyCommand returns the command that passes the change on, and that sets up the new fronts.
+func (w *wizard) formatApplyCommand(old *config.Config, hasOtherFronts bool) string {
+	words := []string{"backhand", "apply"}
+	if w.opt.ConfigPath != w.env.ServiceConfigPath {
+		words = append(words, "--config", w.opt.ConfigPath)
+	}
+	for _, h := range w.parsed.Hosts {
+		if len(w.opt.AddPeers) > 0 && !containsHost(old.Hosts, h) && !w.isAddedToWatch(h) && h[0] != w.parsed.Node.Address.Addr() {
+			words = append(words, h[len(h)-1].String())
 		}
 	}
-	return all
-}
-
-// copyCommand returns a command that copies the service's configuration directory to a host, runs
-// edits there, and starts or reloads its agent.
-func (w *wizard) copyCommand(host string, edits []string) string {
-	dir := filepath.Dir(w.opt.ConfigPath)
-	parent := human.ShellWord(filepath.Dir(dir))
-	remote := strings.Join(append([]string{"sudo tar -x -C " + parent}, edits...), " && ") +
-		" && sudo systemctl enable backhand && sudo systemctl reload-or-restart backhand"
-	if len(w.parsed.Addresses.Shared) > 0 {
-		remote += " && sudo systemctl enable --now backhand-addresses"
+	if !hasOtherFronts {
+		words = append(words, "HOST")
 	}
-	return fmt.Sprintf("sudo tar -c -C %s %s | ssh %s %s", parent, human.ShellWord(filepath.Base(dir)), host, human.ShellWord(remote))
+	return human.ShellWords(words)
 }

@@ -4,5 +4,5 @@ mount -t tmpfs -o mode=700 tmpfs /root
 mkdir /root/.ssh /dev/shm
 install -m 600 /dev/stdin /root/.ssh/id_ed25519 <<<"$KEY"
 ssh-keygen -y -f /root/.ssh/id_ed25519 >/etc/ssh/test_key.pub
-echo "web1,web2 $(cat /etc/ssh/test_key.pub)" >/root/.ssh/known_hosts
+echo "web1,web2 $(cat /etc/ssh/test_key.pub)" >/etc/ssh/ssh_known_hosts
 echo 'KexAlgorithms curve25519-sha256' >/root/.ssh/config # the default needs far more CPU
