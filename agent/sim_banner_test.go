@@ -135,6 +135,15 @@ func (s *bannerSite) hasJustLostVisit() bool {
 	return slices.ContainsFunc(s.visits, func(v *bannerVisit) bool { return !v.ok && !v.ended.IsZero() && time.Since(v.ended) < 3*time.Second })
 }
 
+// hasJustHeldVisit reports whether a visit that began before the last seconds has lasted into them.
+func (s *bannerSite) hasJustHeldVisit() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.ContainsFunc(s.visits, func(v *bannerVisit) bool {
+		return time.Since(v.began) > 4*time.Second && (v.ended.IsZero() || time.Since(v.ended) < 3*time.Second)
+	})
+}
+
 // bannerOf returns the sentences of the banner, and of the other problems that last.
 func bannerOf(v status.View) string {
 	sentences := []string{v.Verdict.Text}
@@ -149,7 +158,7 @@ func bannerOf(v status.View) string {
 var (
 	claimsService = regexp.MustCompile(`[Vv]isitors are served|succeed`)
 	claimsFailure = regexp.MustCompile(`are affected|(is|are) (failing|hanging|waiting|down|slow|unavailable|unreachable|silent|available)|maintenance|unclear`)
-	claimsPart    = regexp.MustCompile(`Only |some work again|unclear|www\d is (failing|down|slow)`)
+	claimsPart    = regexp.MustCompile(`Only |unclear|www\d is (failing|down|slow)`)
 	claimsAll     = regexp.MustCompile(`(All|Most) (requests|hosts)|(example|web) is down`)
 	claimsErrors  = regexp.MustCompile(`(is|are) (failing|down)`)
 	claimsLoad    = regexp.MustCompile(`overload|add (a )?server|is near capacity`)
@@ -163,6 +172,7 @@ func (s *bannerSite) findFalseClaim(banner string, kind outageKind, isOn bool) s
 		wrong = append(wrong, claimsService)
 	}
 	switch isShared := kind.isShared || len(s.members) == 1; {
+	case !isOn && kind.hangs && s.hasJustHeldVisit(): // new visits may overtake those in a queue
 	case !isOn && bad == 0 && !s.hasJustLostVisit():
 		wrong = append(wrong, claimsFailure)
 		if kind.name == "web server stops" {

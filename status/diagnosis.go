@@ -153,7 +153,7 @@ func diagnoseRelease(releases []Release, s symptom, hitsOthers bool) diagnosis {
 		code:        DiagnosisRelease,
 		account:     " after the deployment of " + cmp.Or(human.Printable(first.Version), "a release"),
 		explanation: "This began with the deployment of " + cmp.Or(human.Printable(first.Version), "a release") + " on " + hosts,
-		remedy:      "roll back there, by running the same backhand deploy with " + cmp.Or(human.Printable(first.Previous), "the last version that worked"),
+		remedy:      "roll back there to " + cmp.Or(human.Printable(first.Previous), "the last version that worked") + ", with backhand rollback",
 	}
 	if s == symptomSlow {
 		d.remedy = "if this lasts, " + d.remedy

@@ -29,7 +29,7 @@ func TestDiagnosisNamesOnlyTheHostsWithTheNewVersion(t *testing.T) {
 	now := time.Now()
 	rolledBack := Release{Member: "www3", Began: now.Add(-time.Minute)}
 	d := diagnoseRelease([]Release{{Member: "www2", Version: "v2", Previous: "v1", Began: now}, rolledBack}, symptomFailing, false)
-	if want := "This began with the deployment of v2 on www2"; d.explanation != want || !strings.HasSuffix(d.remedy, "v1") {
+	if want := "This began with the deployment of v2 on www2"; d.explanation != want || !strings.Contains(d.remedy, "to v1,") {
 		t.Errorf("got %+v, want %q", d, want)
 	}
 }

@@ -47,7 +47,7 @@ func (cs *clusterStatus) diagnose(f *farmStatus) diagnosis {
 	}
 	if e := f.sortMembers(); len(e.failing) > e.cutOff {
 		d = p.shared
-		d.explanation = "All hosts were affected, and some work again"
+		d.explanation = "The fault has affected all hosts"
 	}
 	return d
 }
@@ -105,10 +105,13 @@ func (cs *clusterStatus) explainCauses(f *farmStatus, causes []trackedCause) {
 }
 
 // onlySharesFault reports whether c is about members whose checks have just timed out in a fault of
-// all hosts. Those of the others do so a little earlier or later.
+// all hosts, as those of the others do a little earlier or later, or about workers that it has filled.
 func (cs *clusterStatus) onlySharesFault(f *farmStatus, c trackedCause) bool {
 	hasOwnFault := func(m *memberStatus) bool {
 		return m.condition == Lost && (!m.health.CheckTimesOut || m.isCutOff() || cs.now.Sub(m.conditionSince) > maxPatience)
+	}
+	if c.kind == causeNearCapacity {
+		return c.Diagnosis == "" && f.diagnosis.code == diagnosisShared
 	}
 	isShared := f.diagnosis.code == diagnosisShared || cs.history.SharedPatience(f.name) > 0
 	return c.kind == causeMembersUnavailable && c.Diagnosis == "" && isShared && !slices.ContainsFunc(f.members, hasOwnFault)

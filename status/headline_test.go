@@ -45,7 +45,7 @@ func TestEndOfASharedOutageBlamesNoMember(t *testing.T) {
 		return all[slices.IndexFunc(all, func(c Cause) bool { return c.Farm == "web" && c.Diagnosis != "" })].Explanation
 	}
 	s.Advance(18)
-	WantTexts(t, "the diagnosis", diagnosis(), "All hosts were affected")
+	WantTexts(t, "the diagnosis", diagnosis(), "has affected all hosts")
 	s.Advance(20)
 	WantTexts(t, "the later diagnosis", diagnosis(), "Only www2, www3 are affected")
 }

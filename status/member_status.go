@@ -164,7 +164,13 @@ func (p *memberHistory) hasJustCompleted(now time.Time) bool {
 func (m *memberStatus) hasOnlyOldEvidence(now time.Time, w memberLoad) bool {
 	p, h := m.history, m.health
 	isSuspect := h.State == node.HealthFailing || h.FailsAlone || w.errorRate > 0
-	if p == nil || m.farmStatus == nil || m.state() != Up || !isSuspect || p.errors.last()+p.localFailures.last() > 0 {
+	if p == nil || m.farmStatus == nil || m.state() != Up || !isSuspect {
+		return false
+	}
+	if f := m.farmStatus.history; f != nil && max(now.Sub(p.lostAt), now.Sub(f.sharedAt)) < checkDelay {
+		return true // its check has passed before its last errors were reported
+	}
+	if p.errors.last()+p.localFailures.last() > 0 {
 		return false
 	}
 	if f := m.farmStatus; f.history != nil {

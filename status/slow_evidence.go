@@ -57,7 +57,7 @@ func (cs *clusterStatus) newSlowEvidence(f *farmStatus, p *farmSpeed, since time
 	if f.history != nil {
 		e.longRate = f.history.longRate
 	}
-	e.hasHung = slices.ContainsFunc(cs.history.causes, func(c trackedCause) bool { return c.causeKey == causeKey{causeHangingFarm, f.name} })
+	_, e.hasHung = cs.findRecentHang(f)
 	for _, s := range append(slices.Collect(maps.Values(p.speeds)), &p.minority) {
 		if s.isSlow && s.timelyAt.After(e.timelyAt) {
 			e.timelyAt = s.timelyAt

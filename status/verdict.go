@@ -402,6 +402,7 @@ func (cs *clusterStatus) farmCauses(f *farmStatus) (all []trackedCause) {
 	}
 	lost, failing := filterByCondition(f.members, Lost), filterByCondition(f.members, Failing)
 	hang, _ := cs.describeHang(f)
+	hangStart, hasHung := cs.findRecentHang(f)
 	isBusy := len(lost) > 0 && f.isBusy(cs.now)
 	if isBusy {
 		all = append(all, warning(causeNearCapacity, name+" is busy", name+" was recently busy",
@@ -437,6 +438,8 @@ func (cs *clusterStatus) farmCauses(f *farmStatus) (all []trackedCause) {
 		all = append(all, c)
 	} else if f.info != nil && f.info.IsStalled(cs.now) {
 		all = append(all, warning(causeStalledFarm, "Requests to "+name+" are waiting", "", "no page has arrived for some seconds"))
+	} else if hasHung && f.hasQueue() {
+		all = append(all, warning(causeStalledFarm, "Requests to "+name+" are waiting", "", "the queue from the hang is not yet empty"))
 	} else if queue := cs.findOverload(f); !isBusy && f.isNearCapacity() && (f.spell == nil || queue != nil) {
 		c := warning(causeNearCapacity, name+" is near capacity", name+" was recently near capacity", FormatPercent(*f.utilization)+" busy")
 		if queue == nil && cs.history.SharedPatience(f.name) > 0 { // slow pages fill the workers without more requests
@@ -444,7 +447,8 @@ func (cs *clusterStatus) farmCauses(f *farmStatus) (all []trackedCause) {
 		}
 		all = append(all, c)
 	}
-	if f.spell != nil && f.spell.isCurrent() {
+	// The pages that a hang has held up are no slow spell.
+	if f.spell != nil && f.spell.isCurrent() && !(hasHung && hang == "" && f.spell.since.After(hangStart)) {
 		all = append(all, f.slowCause())
 	}
 	return all
@@ -496,6 +500,28 @@ func (f *farmStatus) isStuck() bool {
 	isStuck := func(m *memberStatus) bool { return m.history != nil && m.history.stuckFor >= minStuckTime }
 	return slices.ContainsFunc(f.members, func(m *memberStatus) bool { return m.canServe() && isStuck(m) }) &&
 		!slices.ContainsFunc(f.members, func(m *memberStatus) bool { return m.canServe() && !isStuck(m) })
+}
+
+// findRecentHang returns the start of a hang that the verdict still mentions.
+func (cs *clusterStatus) findRecentHang(f *farmStatus) (start time.Time, ok bool) {
+	for _, c := range cs.history.causes {
+		if c.causeKey == (causeKey{causeHangingFarm, f.name}) {
+			return c.Since, true
+		}
+	}
+	return start, false
+}
+
+// hasQueue reports whether the agents of the members hold back more than a request each.
+func (f *farmStatus) hasQueue() bool {
+	queued := 0
+	for _, m := range f.members {
+		if m.canServe() {
+			_, _, n := m.member.Counts()
+			queued += n
+		}
+	}
+	return queued > f.availableMembers
 }
 
 // describeHang returns the evidence that a farm hangs, or "", and the wait that it proves. No
