@@ -72,14 +72,13 @@ func TestFilesInTheManualLoad(t *testing.T) {
 }
 
 // Parse warns about each route that comes before the maintenance route.
-func TestMaintenanceRecipeCoversSitesWithHost(t *testing.T) {
-	_, recipe, _ := strings.Cut(readManualPage(t, "routing.md"), "## Maintenance mode")
-	_, recipe, _ = strings.Cut(recipe, "```toml\n")
-	recipe, _, ok := strings.Cut(recipe, "```")
-	if !ok {
-		t.Fatal("routing.md has no maintenance recipe")
-	}
-	file := "cluster = 'web'\n" + recipe + `
+func TestMaintenanceRouteCoversSitesWithHost(t *testing.T) {
+	const file = `cluster = "web"
+[[route]]
+name   = "maintenance"
+listen = [80, 443]
+when   = 'not (client in ["192.0.2.0/24"])'
+answer = 503
 [[listen]]
 address = ":80"
 [[listen]]

@@ -54,4 +54,6 @@ func MayBeLoadBalancer(n *node.Node) bool {
 }
 
 // IsFront reports whether a node has routes for clients, as far as its beats tell.
-func IsFront(n *node.Node) bool { return IsCallable(n) && MayBeLoadBalancer(n) }
+func IsFront(n *node.Node) bool {
+	return IsCallable(n) && (len(n.RouteDigests) > 0 || MayBeLoadBalancer(n))
+}

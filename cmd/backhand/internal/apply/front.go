@@ -119,7 +119,7 @@ func (f *Front) takeLock(ctx context.Context, operator string) (_ survey, err er
 		f.survey.IsNew = true
 	case err != nil: // its agent can still tell, and the new files may repair it
 		hosts, _ := f.Agent.Hosts(ctx)
-		f.survey.IsFront = f.survey.LastApply != nil || (len(hosts) > 0 && hosts[0].IsFront)
+		f.survey.IsFront = (len(hosts) == 0 && f.survey.LastApply != nil) || (len(hosts) > 0 && hosts[0].IsFront)
 	default:
 		f.survey.IsFront, f.survey.IsApart = len(f.old.Route) > 0 && !f.old.Node.AnnounceOnly, f.old.Proxy.NoCompareRoutes
 		for _, site := range f.old.Sites {
@@ -193,6 +193,9 @@ func (f *Front) buildStage(p proposal) (result plan, _ error) {
 		result.Conflicts, result.Notes = f.findConflicts(source, old, p.Known), describeOwnServes(source, old)
 	}
 	result.Changes = describeChanges(files, next)
+	if f.survey.IsNew {
+		result.Changes = "set up a new front, with " + human.List(listChanges(nil, next), 8) + "\n"
+	}
 	f.stage = &stage{dir: f.dir()}
 	return result, f.stage.build(files, next)
 }

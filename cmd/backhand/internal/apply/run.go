@@ -291,7 +291,7 @@ func (c *Command) activate(ctx context.Context) error {
 			fmt.Fprintf(c.Out, "%s: %s\n", f.Host.Name, human.Printable(done))
 		}
 	}
-	return nil
+	return ctx.Err()
 }
 
 func (c *Command) goBack(cause error) error {

@@ -95,13 +95,15 @@ func joinTables(all []table) string {
 	return b.String()
 }
 
-// plainText returns the tables without the space that depends on their neighbours or on the editor.
+// plainText returns the tables without the space around them, and whatever their line ends.
 func plainText(all []table) string {
 	var parts []string
 	for _, t := range all {
-		parts = append(parts, strings.TrimSpace(strings.ReplaceAll(t.text, "\r\n", "\n")))
+		for line := range strings.Lines(t.text) {
+			parts = append(parts, strings.TrimRight(line, "\r\n"))
+		}
 	}
-	return strings.Join(parts, "\n\n")
+	return strings.TrimSpace(strings.Join(parts, "\n"))
 }
 
 func ownTables(all []table) []table {

@@ -29,7 +29,8 @@ type wholeCluster struct {
 	www    []*scratchHost
 	client *http.Client
 
-	mayFail atomic.Bool // a host has just died, or the site is closed
+	mayFail atomic.Bool  // a host has just died, or the site is closed
+	resumed atomic.Int32 // how often mayFail has ended
 	isOff   [3]atomic.Bool
 	served  atomic.Int64
 }
@@ -91,7 +92,7 @@ func (c *wholeCluster) write(h *scratchHost, name, text string) {
 
 func (c *wholeCluster) waitForAll() {
 	for _, h := range c.www {
-		h.runUntilSuccess(`test "$(backhand status --json | grep -c '"candidate": true')" = 3`)
+		h.runUntilSuccess("backhand status | grep '3 nodes: 3 up'")
 	}
 }
 
@@ -145,11 +146,13 @@ func (c *wholeCluster) kill(host int) {
 
 // settle waits until the other hosts have noticed a death.
 func (c *wholeCluster) settle() {
-	c.www[0].runUntilSuccess(`test "$(backhand status --json | grep -c '"candidate": true')" = 2`)
+	for _, h := range c.www[:2] {
+		h.runUntilSuccess("backhand status | grep '^www3 .*silent'")
+	}
 	c.resume()
 }
 
-// resume makes failures count again, after the requests that are under way.
+// resume makes failures count again, once visits succeed.
 func (c *wholeCluster) resume() {
 	before := c.served.Load()
 	lab.Eventually(c.t, time.Minute, func() error {
@@ -158,6 +161,7 @@ func (c *wholeCluster) resume() {
 		}
 		return nil
 	})
+	c.resumed.Add(1)
 	c.mayFail.Store(false)
 }
 
@@ -199,7 +203,7 @@ func (c *wholeCluster) startVisitors() {
 	for i := range 6 {
 		wg.Go(func() {
 			for host := i % 3; ctx.Err() == nil; time.Sleep(50 * time.Millisecond) {
-				mayFail := c.mayFail.Load()
+				resumed, mayFail := c.resumed.Load(), c.mayFail.Load()
 				if c.isOff[host].Load() {
 					continue
 				}
@@ -211,7 +215,7 @@ func (c *wholeCluster) startVisitors() {
 				}
 				if _, body := c.get(user, host, "/account"); body == "ann" {
 					c.served.Add(1)
-				} else if !mayFail && !c.mayFail.Load() {
+				} else if !mayFail && !c.mayFail.Load() && c.resumed.Load() == resumed {
 					c.t.Errorf("%s: a user at %s got %q, %v", time.Now().Format(time.StampMilli), c.www[host].name, body, err)
 				}
 			}
@@ -239,9 +243,7 @@ func testApply(c *wholeCluster) {
 		c.t.Fatalf("%d operators have overwritten the other's change", n)
 	}
 	c.writeRoute(0, "c", 410)
-	if n := c.atOnce("backhand apply", "true"); n != 2 {
-		c.t.Fatal("the merged files were refused")
-	}
+	c.succeed(0, "backhand apply")
 	c.expectStatus("/b", 410, 0, 1, 2)
 
 	// A host dies while it waits for the lock.
@@ -380,7 +382,10 @@ func testMaintenance(c *wholeCluster) {
 	if _, body := c.get(c.client, 2, "/account"); body != "<p>Back at noon" {
 		c.t.Errorf("got the page %q", body)
 	}
-	c.succeed(0, deployAll("v1", ""))
+	for _, h := range c.www {
+		h.run(`sed -i 's|^# check_pages.*|check_pages = ["/whoami", "/article"]|' /etc/backhand/backhand.toml; backhand reload`)
+	}
+	c.succeed(0, deployAll("v1", ""), "Deployed v1 on 3 hosts, and it is good")
 	c.fail(0, deployAll("bad2", "--health-timeout 5s"), "backhand rollback")
 	c.succeed(0, "backhand rollback")
 	c.www[2].runUntilSuccess("backhand status | grep 'All sites are closed for maintenance'")

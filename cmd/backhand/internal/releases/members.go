@@ -57,8 +57,14 @@ func (c *Cluster) Connect() (err error) {
 		labels = append(labels, remote.Label(h))
 	}
 	fmt.Fprintf(c.Out, "Members: %s\n", strings.Join(labels, ", "))
+	attempts := remote.Connect(c.Network, c.local, hosts)
 	var problems []error
-	for _, a := range remote.Connect(c.Network, c.local, hosts) {
+	if err := c.local.Refresh(); err != nil || !c.local.HasAgent() {
+		problems = append(problems, errors.New("this host's agent has stopped"))
+	}
+	for _, a := range attempts {
+		// A host that has just died has become silent while ssh was trying.
+		a.Host.IsSilent = !slices.ContainsFunc(c.local.Hosts, func(h control.Host) bool { return h.ID == a.Host.ID && !h.IsSilent })
 		switch {
 		case c.addIfOff(a):
 		case a.Err != nil:

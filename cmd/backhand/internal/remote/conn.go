@@ -52,7 +52,7 @@ func Open(in io.WriteCloser, out io.Reader) (*Conn, error) {
 			_ = in.Close()
 		})
 		go c.ping()
-		if c.Identity, err = Call[Identity](c, helloMethod, struct{}{}, nil); err != nil {
+		if err := c.Refresh(); err != nil {
 			c.Stop()
 			return nil, err
 		}
@@ -109,6 +109,12 @@ func Call[Out, In any](c *Conn, method string, in In, progress func(line string)
 			progress(human.Printable(f.Progress))
 		}
 	}
+}
+
+// Refresh asks the host for its identity again.
+func (c *Conn) Refresh() (err error) {
+	c.Identity, err = Call[Identity](c, helloMethod, struct{}{}, nil)
+	return err
 }
 
 // Stop ends the context of the host's current method, whose answer still arrives. No call can follow.
