@@ -37,7 +37,7 @@ var allowedImports = map[string]string{
 	"gossip/memberlist":    "gossip gossip/wire",
 	"gossip/node":          "",
 	"gossip/pace":          "",
-	"gossip/pagekey":       "gossip/node",
+	"gossip/pagekey":       "gossip/node gossip/text/human",
 	"gossip/sampler":       "gossip/node",
 	"gossip/text/document": "gossip/text/human gossip/text/spelling",
 	"gossip/text/human":    "",
@@ -127,6 +127,7 @@ var allowedImports = map[string]string{
 	"agent": "agent/config agent/control agent/filecheck agent/healthcheck agent/internal/certs/acme " +
 		"agent/internal/certs/clienttls agent/internal/cluster agent/internal/cluster/bans " +
 		"agent/internal/cluster/channel agent/internal/cluster/configdrift agent/internal/cluster/drainguard " +
+		"agent/internal/cluster/maintenance agent/internal/report/pools status/history " +
 		"agent/internal/cluster/focus agent/internal/cluster/ratesharing agent/internal/cluster/replicated " +
 		"agent/internal/cluster/routedrift agent/internal/cluster/splits agent/internal/cluster/transports " +
 		"agent/internal/deploy agent/internal/deploy/farmguard agent/internal/deploy/rollout " +
@@ -160,10 +161,13 @@ var allowedImports = map[string]string{
 	"agent/internal/cluster": "agent/internal/cluster/channel agent/internal/cluster/replicated agent/internal/process/statedir gossip/node",
 	"agent/internal/cluster/bans": "agent/config agent/control agent/internal/cluster agent/internal/cluster/replicated " +
 		"agent/internal/process/component agent/internal/process/upgrade gossip/node status",
-	"agent/internal/cluster/channel":     "gossip/node",
-	"agent/internal/cluster/configdrift": "agent/config agent/internal/cluster gossip/node",
-	"agent/internal/cluster/drainguard":  "agent/control agent/internal/deploy/farmguard agent/internal/deploy/rollout gossip/node",
-	"agent/internal/cluster/focus":       "agent/config agent/internal/interop/athenaapi candidacy gossip gossip/node",
+	"agent/internal/cluster/channel": "gossip/node",
+	"agent/internal/cluster/configdrift": "agent/config agent/internal/cluster agent/internal/cluster/replicated " +
+		"agent/internal/process/component gossip/node status",
+	"agent/internal/cluster/drainguard": "agent/control agent/internal/deploy/farmguard agent/internal/deploy/rollout gossip/node",
+	"agent/internal/cluster/focus":      "agent/config agent/internal/interop/athenaapi candidacy gossip gossip/node",
+	"agent/internal/cluster/maintenance": "agent/config agent/control agent/internal/cluster agent/internal/cluster/replicated " +
+		"agent/internal/process/component gossip/node proxy proxy/errorpage status",
 	"agent/internal/cluster/ratesharing": "agent/config agent/internal/process/component agent/internal/process/upgrade gossip gossip/wire proxy status",
 	"agent/internal/cluster/replicated":  "gossip/node",
 	"agent/internal/cluster/routedrift":  "agent/config agent/internal/cluster agent/internal/process/component gossip/node proxy/route status",
@@ -231,14 +235,21 @@ var allowedImports = map[string]string{
 		"agent/internal/report/kinds agent/internal/report/redact gossip/node proxy status",
 	"agent/internal/report/kinds": "agent/config agent/internal/health/pages agent/internal/process/component gossip/node gossip/wire " +
 		"proxy status/history",
+	"agent/internal/report/pools":   "gossip/node",
 	"agent/internal/report/redact":  "agent/config status",
 	"agent/internal/report/tracing": "agent/config agent/internal/process/component proxy status",
 
 	"cmd/backhand": "agent agent/athena agent/config agent/control agent/demo agent/filecheck candidacy candidacy/sim " +
+		"cmd/backhand/internal/apply cmd/backhand/internal/records cmd/backhand/internal/releases cmd/backhand/internal/remote " +
 		"cmd/backhand/internal/convert cmd/backhand/internal/setup cmd/backhand/internal/urlcheck gossip/doctor " +
 		"gossip/node gossip/sampler gossip/wire proxy status status/term",
 
 	"cmd/backhand/internal/convert": "agent/config candidacy cmd/backhand/internal/webconf gossip/node proxy proxy/route",
+	"cmd/backhand/internal/apply": "agent/config agent/control agent/filecheck candidacy cmd/backhand/internal/records " +
+		"cmd/backhand/internal/remote",
+	"cmd/backhand/internal/records":  "",
+	"cmd/backhand/internal/releases": "agent/control cmd/backhand/internal/records cmd/backhand/internal/remote",
+	"cmd/backhand/internal/remote":   "agent/control",
 	"cmd/backhand/internal/setup": "agent agent/config agent/healthcheck candidacy cmd/backhand/internal/webconf gossip gossip/doctor gossip/node " +
 		"gossip/wire proxy proxy/route status status/page",
 	"cmd/backhand/internal/urlcheck": "agent/control gossip/doctor",

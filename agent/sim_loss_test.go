@@ -61,7 +61,8 @@ func (l lossSite) run(c *simCluster) (answer, text string, slowdown float64) {
 		}))
 		s.repeat(time.Second, func() {
 			use := node.HostUse{Cores: 2, CPU: 0.02}
-			if share := time.Duration(worked.Swap(0)).Seconds() / use.Cores; l.computes {
+			share := time.Duration(worked.Swap(0)).Seconds() / use.Cores
+			if l.computes {
 				use.CPU = min(share, 1)
 			}
 			h.sampler.use.Store(&use)

@@ -61,14 +61,14 @@ func TestRewriteAndResponseRulesAfterRetryOrHedge(t *testing.T) {
 	}
 }
 
-// respondAfterWarmUp returns a handler that responds normally unless the query has the key q. For
-// requests with that key, the parameter behavior selects what the handler does: hang, respond with
+// respondAfterWarmUp returns a handler that responds normally unless the query has q=1. For
+// those requests, the parameter behavior selects what the handler does: hang, respond with
 // 503, or respond with the request target followed by the given text.
 func respondAfterWarmUp(behavior, text string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "text/plain")
 		switch {
-		case !r.URL.Query().Has("q"):
+		case r.URL.Query().Get("q") != "1":
 			time.Sleep(usualTime)
 		case behavior == "hang":
 			<-r.Context().Done()

@@ -103,7 +103,8 @@ func (r *timelineReader) addToTotals(record *history.Record) {
 		}
 		r.total.AddSite(site, pages)
 		sum.Add(pages)
-		if all := r.minutes[site.Farm]; r.length == time.Minute {
+		all := r.minutes[site.Farm]
+		if r.length == time.Minute {
 			if len(all) == 0 || !all[len(all)-1].start.Equal(record.Start) {
 				all = append(all, failedPages{start: record.Start})
 			}

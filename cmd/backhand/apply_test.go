@@ -204,7 +204,8 @@ func TestApplyGoesBackEverywhere(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		reloads := 0
 		f.apply(ctx, apply.Options{}, problem, func(line string) {
-			if reloads += strings.Count(line, ": reloaded"); reloads == 3 && problem == "canceled" {
+			reloads += strings.Count(line, ": reloaded")
+			if reloads == 3 && problem == "canceled" {
 				cancel()
 			} else if reloads == 3 {
 				for _, hangUp := range f.hangUp {

@@ -45,7 +45,8 @@ func parseMaintenance(c *cli.Context) (cmd control.MaintenanceCommand, err error
 		return cmd, usagef("maintenance: --allow and --for need 'on'")
 	}
 	if c.IsSet("for") {
-		if cmd.For, err = human.ParseDuration(c.String("for")); err != nil || cmd.For < time.Second {
+		cmd.For, err = human.ParseDuration(c.String("for"))
+		if err != nil || cmd.For < time.Second {
 			return cmd, usagef("maintenance: invalid duration %q: write, for example, 30m or 2h", c.String("for"))
 		}
 	}
@@ -57,7 +58,8 @@ func parseMaintenance(c *cli.Context) (cmd control.MaintenanceCommand, err error
 		if err != nil {
 			return cmd, usagef("maintenance: --allow has %q: write an address or a network, such as 192.0.2.0/24", text)
 		}
-		if cmd.Allow = append(cmd.Allow, network.Masked()); len(cmd.Allow) > maxAllowed {
+		cmd.Allow = append(cmd.Allow, network.Masked())
+		if len(cmd.Allow) > maxAllowed {
 			return cmd, usagef("maintenance: --allow has more than %d entries: combine them into networks", maxAllowed)
 		}
 	}

@@ -214,6 +214,11 @@ var (
 		Meaning:    "The agent does not receive its own multicast or broadcast beats.",
 		Fix:        "Check the host firewall and `gossip.accept`.",
 	})
+	Maintenance = declare(Kind{
+		Name:    "maintenance",
+		Meaning: "The list of sites in maintenance cannot be exchanged with another agent.",
+		Fix:     "Follow the remedy in the finding.",
+	})
 	Map = declare(Kind{
 		Name: "map",
 		Meaning: "The status page is reachable only from its own host. This is information, not a " +
@@ -262,6 +267,15 @@ var (
 		Headline:   "cannot exchange beats",
 		Meaning:    "Sending or receiving beats fails, for example because the interface is down.",
 		Fix:        "Check the interface and its routes.",
+	})
+	Outdated = declare(Kind{
+		Name:           "outdated",
+		Headline:       "A front has outdated files",
+		IsClusterWide:  true,
+		Meaning:        "`backhand apply` could not reach a front, which still has older files.",
+		Fix:            "Run `backhand apply` again once that front is back.",
+		SendsNoMessage: true,
+		SparesVisitors: true,
 	})
 	Overload = declare(Kind{
 		Name: "overload",
@@ -312,25 +326,11 @@ var (
 			"descriptor or memory limit, or a feature used up its share of the memory.",
 		Fix: "Raise the limit. See [limits](limits.md).",
 	})
-	Maintenance = declare(Kind{
-		Name:    "maintenance",
-		Meaning: "The list of sites in maintenance cannot be exchanged with another agent.",
-		Fix:     "Follow the remedy in the finding.",
-	})
-	Outdated = declare(Kind{
-		Name:           "outdated",
-		Headline:       "A front has outdated files",
-		IsClusterWide:  true,
-		Meaning:        "`backhand apply` could not reach a front, which still has older files.",
-		Fix:            "Run `backhand apply` again once that front is back.",
-		SendsNoMessage: true,
-		SparesVisitors: true,
-	})
 	RoutesDiffer = declare(Kind{
 		Name: "routes_differ",
 		Meaning: "Another front has had different routes for the same site, or different sites " +
 			"at a shared address, for 30 s.",
-		Fix:     "Give both the same routes, or set `proxy.compare_routes = false` on one.",
+		Fix:     "Run `backhand apply` on the right one, or set `proxy.compare_routes = false` on one.",
 		IsEvent: true,
 	})
 	Service = declare(Kind{

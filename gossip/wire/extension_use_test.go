@@ -26,8 +26,10 @@ func TestHostUseArrivesOnce(t *testing.T) {
 	valid := node.HostUse{Cores: 1.5, CPU: .9, Stolen: .25, DiskWait: .5, MemoryWait: .0001, Checks: 1.25, Unit: `php\x2dfpm@8.2:a_b-c.service`}
 	for _, c := range []struct{ sent, want node.HostUse }{
 		{valid, valid},
-		{node.HostUse{Cores: 1, Pool: node.Pool{Socket: strings.Repeat("s", 99), Waiting: 1 << 20, Workers: 5}},
-			node.HostUse{Cores: 1, Pool: node.Pool{Socket: strings.Repeat("s", node.MaxSocketName), Waiting: math.MaxUint16, Workers: 5}}},
+		{
+			node.HostUse{Cores: 1, Pool: node.Pool{Socket: strings.Repeat("s", 99), Waiting: 1 << 20, Workers: 5}},
+			node.HostUse{Cores: 1, Pool: node.Pool{Socket: strings.Repeat("s", node.MaxSocketName), Waiting: math.MaxUint16, Workers: 5}},
+		},
 		{node.HostUse{Cores: 1e-9, CPU: 7, Stolen: -1, DiskWait: math.NaN()}, node.HostUse{Cores: .001, CPU: 1}},
 		{node.HostUse{Cores: math.Inf(1), Unit: "<b>.service"}, node.HostUse{Cores: maxCores}},
 		{node.HostUse{Cores: 1, Unit: strings.Repeat("a", maxUnitName+1)}, node.HostUse{Cores: 1}},

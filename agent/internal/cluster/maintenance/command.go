@@ -99,7 +99,8 @@ func (s *Switch) Execute(ctx context.Context, c control.MaintenanceCommand) (rep
 			keys = site.Names[:1]
 		}
 	case c.Off:
-		if keys, err = s.selectEndingKeys(q.Site, site); err != nil {
+		keys, err = s.selectEndingKeys(q.Site, site)
+		if err != nil {
 			return report, err
 		}
 	}

@@ -19,6 +19,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"backhand/agent/config"
@@ -76,6 +77,8 @@ type Switch struct {
 	opt   Options
 	table *cluster.SharedTable
 	mu    sync.Mutex // serializes publish; follows the table's lock
+
+	isEnforced atomic.Bool
 }
 
 // New loads the entries and registers the handlers for other agents.
@@ -121,6 +124,7 @@ func (s *Switch) publish() {
 			closed.add(namesOf(cfg, c.Key), c)
 		}
 	}
+	s.isEnforced.Store(len(closed.byName) > 0)
 	if len(closed.byName) == 0 {
 		s.opt.Enforce(nil)
 		return
@@ -164,6 +168,13 @@ func (s *Switch) Prepare(old, cfg *config.Config) (component.Change, error) {
 
 func (s *Switch) isFront(cfg *config.Config) bool {
 	return !s.opt.Announce && component.AcceptsClients(cfg)
+}
+
+// Repair spares requests the lookup once the last maintenance has expired.
+func (s *Switch) Repair(*component.Group) {
+	if s.isEnforced.Load() && len(s.table.List(time.Now())) == 0 {
+		s.publish()
+	}
 }
 
 // Run implements [component.Component].

@@ -71,8 +71,8 @@ func (c *Comparer) AddStatus(info *status.Info, now time.Time) {
 		}
 		problem := fmt.Sprintf("%s differ between %s (%v) and %s",
 			subject, self.Name, self.Address, human.ListClauses(peers))
-		const remedy = "give them the same routes and reload, or set proxy.compare_routes = false " +
-			"if the difference is intended"
+		const remedy = "run backhand apply on the one with the right routes, or set " +
+			"proxy.compare_routes = false if the difference is intended"
 		info.Findings = append(info.Findings, finding.New(finding.RoutesDiffer, problem, remedy, d.Since))
 	}
 }

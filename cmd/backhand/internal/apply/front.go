@@ -100,7 +100,8 @@ func (f *Front) takeLock(ctx context.Context, operator string) (_ survey, err er
 	}
 	store := records.Beside(f.StateDir)
 	for began, isFirst := time.Now(), true; ; isFirst = false {
-		if f.lock, err = store.Lock("apply", operator, false); err == nil {
+		f.lock, err = store.Lock("apply", operator, false)
+		if err == nil {
 			break
 		}
 		if !errors.Is(err, records.ErrLocked) || time.Since(began) > lockWait || !pace.Sleep(ctx, 200*time.Millisecond) {
@@ -110,7 +111,8 @@ func (f *Front) takeLock(ctx context.Context, operator string) (_ survey, err er
 			f.server.Progress("waiting: " + err.Error())
 		}
 	}
-	if f.survey.LastApply, err = records.Read[*record](store, recordName); err != nil {
+	f.survey.LastApply, err = records.Read[*record](store, recordName)
+	if err != nil {
 		return survey{}, err
 	}
 	f.old, err = f.load(dir, config.Elsewhere())
@@ -144,7 +146,8 @@ func (f *Front) read(context.Context, struct{}) (p proposal, err error) {
 }
 
 func (f *Front) check(dir string) (err error) {
-	if f.next, err = f.load(dir, config.ForRun()); err != nil {
+	f.next, err = f.load(dir, config.ForRun())
+	if err != nil {
 		return err
 	}
 	return f.next.CheckNames()
@@ -153,7 +156,8 @@ func (f *Front) check(dir string) (err error) {
 // prepare builds and checks this front's new directory.
 func (f *Front) prepare(ctx context.Context, p proposal) (result plan, err error) {
 	if !f.isSource {
-		if result, err = f.buildStage(p); err != nil {
+		result, err = f.buildStage(p)
+		if err != nil {
 			return result, err
 		}
 		if err := f.check(f.stage.path()); err != nil {
@@ -220,7 +224,8 @@ func describeOwnServes(source, old layout) (notes []string) {
 			farms = append(farms, farm)
 		}
 	}
-	if slices.Sort(farms); farms != nil {
+	slices.Sort(farms)
+	if farms != nil {
 		notes = append(notes, "it keeps its own [[serve]] for "+human.List(farms, 8))
 	}
 	return notes

@@ -87,7 +87,8 @@ func create(root *os.Root, name string, f file) (err error) {
 	default:
 		err = root.WriteFile(name, f.Data, 0o600)
 	}
-	if uid, gid := f.ids(); err == nil && os.Geteuid() == 0 {
+	uid, gid := f.ids()
+	if err == nil && os.Geteuid() == 0 {
 		err = root.Chown(name, uid, gid)
 	}
 	if err != nil {

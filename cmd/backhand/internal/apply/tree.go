@@ -53,7 +53,8 @@ func readTree(dir string) (tree, error) {
 		if err != nil {
 			return err
 		}
-		if size += info.Size(); size > maxTreeSize {
+		size += info.Size()
+		if size > maxTreeSize {
 			return fmt.Errorf("with %s, the files in %s have more than %s: move the large ones elsewhere",
 				name, dir, human.FormatSize(maxTreeSize))
 		}

@@ -88,7 +88,8 @@ func (d Dir) Lock(name, owner string, waits bool) (*os.File, error) {
 	if waits {
 		how = syscall.LOCK_EX
 	}
-	if err = syscall.Flock(int(f.Fd()), how); errors.Is(err, syscall.EWOULDBLOCK) {
+	err = syscall.Flock(int(f.Fd()), how)
+	if errors.Is(err, syscall.EWOULDBLOCK) {
 		other, _ := os.ReadFile(path)
 		err = fmt.Errorf("%w, started by %s", ErrLocked, human.Printable(string(other)))
 	} else if err == nil {

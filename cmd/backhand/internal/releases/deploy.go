@@ -24,7 +24,8 @@ func (c *Cluster) Deploy(ctx context.Context, job Job, once string) error {
 		last := m.history.last(job.Farm)
 		return job.Version != "" && last.id() == job.id() && last.HasWorked
 	})
-	if done := len(c.members) - len(members); len(members) == 0 {
+	done := len(c.members) - len(members)
+	if len(members) == 0 {
 		members = c.members
 	} else if done > 0 {
 		fmt.Fprintf(c.Out, "%s is already on %s, which will not be changed.\n", job.Version, human.Plural(done, "host"))
@@ -88,7 +89,8 @@ func (c *Cluster) install(ctx context.Context, members []*member, waves [][]*mem
 		var wg sync.WaitGroup
 		for _, m := range wave {
 			wg.Go(func() {
-				if m.err = stopped.Err(); m.err == nil {
+				m.err = stopped.Err()
+				if m.err == nil {
 					defer m.StopWith(stopped)()
 					m.outcome, m.err = remote.Call[outcome](m.Conn, installMethod, m.order, func(line string) { b.update(m, line) })
 				}

@@ -121,7 +121,8 @@ func (h *Host) Close() error {
 func fileName(farm string) string { return strings.TrimSuffix("deploy."+url.PathEscape(farm), ".") }
 
 func (h *Host) reserve(_ context.Context, r reservation) (_ history, err error) {
-	if h.lock, err = h.Records.Lock(fileName(r.Farm), r.Operator, false); err != nil {
+	h.lock, err = h.Records.Lock(fileName(r.Farm), r.Operator, false)
+	if err != nil {
 		return nil, err
 	}
 	if r.Program != "" {
@@ -140,7 +141,8 @@ func (h *Host) reserve(_ context.Context, r reservation) (_ history, err error) 
 func (h *Host) install(ctx context.Context, o order) (out outcome, err error) {
 	job := o.Job
 	if o.ReturnTo != nil {
-		if job, err = h.findJob(*o.ReturnTo, o.Job); err != nil {
+		job, err = h.findJob(*o.ReturnTo, o.Job)
+		if err != nil {
 			return out, err
 		}
 	}
@@ -179,14 +181,22 @@ func (h *Host) install(ctx context.Context, o order) (out outcome, err error) {
 	}
 	if o.ReturnTo == nil {
 		_, err = h.deployAndRecord(protected, job)
-	} else if err = h.Agent.Deploy(protected, job.Deployment); err == nil {
-		err = updateHistory(h.Records, func(all history) history { return all.returnTo(job.id()) })
+	} else {
+		err = h.goBack(protected, job)
 	}
 	out.IsWithdrawn = protected.Err() != nil
 	if err != nil && out.HasRun {
 		out.Output = readTail(log)
 	}
 	return out, err
+}
+
+// goBack deploys a recorded job again, and then forgets the later ones.
+func (h *Host) goBack(ctx context.Context, job Job) error {
+	if err := h.Agent.Deploy(ctx, job.Deployment); err != nil {
+		return err
+	}
+	return updateHistory(h.Records, func(all history) history { return all.returnTo(job.id()) })
 }
 
 // findJob returns the recorded job of a release, with the operator's present settings.

@@ -41,10 +41,12 @@ type Cluster struct {
 // Connect shows the members and connects to them, which may need the terminal. Call Close afterwards,
 // also after an error.
 func (c *Cluster) Connect() (err error) {
-	if c.local, err = c.Network.Local(); err != nil {
+	c.local, err = c.Network.Local()
+	if err != nil {
 		return err
 	}
-	if c.conns = []*remote.Conn{c.local}; !c.local.HasAgent() {
+	c.conns = []*remote.Conn{c.local}
+	if !c.local.HasAgent() {
 		return errors.New(human.Printable(c.local.AgentProblem))
 	}
 	hosts := slices.DeleteFunc(slices.Clone(c.local.Hosts), func(h control.Host) bool { return !c.isMember(h) })
@@ -124,7 +126,8 @@ func (c *Cluster) addIfOff(a remote.Attempt) bool {
 	isOff := a.Host.IsSilent && (errors.Is(a.Err, remote.ErrUnreachable) || (a.Err == nil && !a.Conn.HasAgent()))
 	if isOff {
 		fmt.Fprintf(c.Out, "%s is off, and is left out.\n", a.Host.Name)
-		if c.absent = append(c.absent, a.Host.ID); c.isMember(a.Host) {
+		c.absent = append(c.absent, a.Host.ID)
+		if c.isMember(a.Host) {
 			c.off = append(c.off, a.Host)
 		}
 	}
@@ -157,7 +160,8 @@ func (c *Cluster) Close() {
 func (c *Cluster) reserve(farm, program string) (err error) {
 	r := reservation{Farm: farm, Operator: c.User + "@" + c.local.Host.Name, Program: program}
 	for _, m := range c.members {
-		if m.history, err = remote.Call[history](m.Conn, reserveMethod, r, nil); err != nil {
+		m.history, err = remote.Call[history](m.Conn, reserveMethod, r, nil)
+		if err != nil {
 			return unchanged(m.Wrap(err))
 		}
 	}

@@ -61,7 +61,8 @@ func (l *login) answerPrompt() {
 	}
 	if l.given == nil {
 		var err error
-		if l.given, err = l.terminal.ask("Password for sudo on " + l.where + ": "); err != nil {
+		l.given, err = l.terminal.ask("Password for sudo on " + l.where + ": ")
+		if err != nil {
 			_ = l.in.Close()
 			return
 		}

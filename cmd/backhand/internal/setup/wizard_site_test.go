@@ -116,7 +116,7 @@ func TestNewSiteIsCopiedOnlyIfThereAreOtherHosts(t *testing.T) {
 		h := newAmendedHost(t, file)
 		h.view.Rows = rows[:1+others]
 		out, _ := h.run(siteOptions(startApplication(t, "/"), "wiki.test"))
-		if !strings.HasSuffix(out, "<nil>") || strings.Contains(out, "Copy ") != (others > 0) {
+		if !strings.HasSuffix(out, "<nil>") || strings.Contains(out, "Repeat this command") != (others > 0) {
 			t.Errorf("with %d other hosts:\n%s", others, out)
 		}
 	}
@@ -154,5 +154,18 @@ func TestHomePageMayRedirectToAnotherPage(t *testing.T) {
 		if got := fmt.Sprint(out, h.readFiles()); !strings.Contains(got, want) || strings.Contains(got, "check_interval") == isEndless {
 			t.Errorf("want %q:\n%s", want, got)
 		}
+	}
+}
+
+func TestApplyCommandNamesOnlyTheNewFronts(t *testing.T) {
+	host := func(text string) config.Host {
+		h, _ := config.ParseHost(text)
+		return h
+	}
+	old := &config.Config{Hosts: []config.Host{host("192.0.2.1"), host("192.0.2.2")}}
+	w := &wizard{parsed: &config.Config{Hosts: append(old.Hosts, host("10.0.0.3+192.0.2.3"))}}
+	w.opt.AddPeers, w.opt.ConfigPath = []string{"10.0.0.3+192.0.2.3"}, "/my files/backhand/b.toml"
+	if got, want := w.formatApplyCommand(old, true), "backhand apply --config '/my files/backhand/b.toml' 192.0.2.3"; got != want {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

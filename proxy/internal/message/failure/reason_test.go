@@ -19,8 +19,8 @@ func TestManualListsEveryErrorReason(t *testing.T) {
 	var want []string
 	for r, a := range responses {
 		// This check excludes MalformedHead, because malformed requests are reported under the
-		// parser's own reasons. The reload page is intended, but an operator finds it among the errors.
-		if a.status >= 400 && Reason(r) != MalformedHead && (!Reason(r).IsIntended() || Reason(r) == ReloadPage) {
+		// parser's own reasons. Two pages are intended, but an operator finds them among the errors.
+		if a.status >= 400 && Reason(r) != MalformedHead && (!Reason(r).IsIntended() || Reason(r) == ReloadPage || Reason(r) == Maintenance) {
 			want = append(want, fmt.Sprintf("| %d | `%s`", a.status, a.name))
 		}
 	}
