@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"net/http"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"backhand/agent/control"
 	"backhand/gossip/finding"
+	"backhand/status"
 )
 
 func (h *simHost) runMaintenance(cmd control.MaintenanceCommand) control.MaintenanceReport {
@@ -39,13 +41,16 @@ func TestMaintenanceClosesOneSiteOnAllFronts(t *testing.T) {
 				farm = 'f'
 				[[route]]
 				host = ['blog.example', 'help.shop.example']
+				farm = 'f'
+				[[route]]
+				path = '/'
 				farm = 'f'`, h.addr, origin))
 		}
-		want := func(status int, host, path, client string, fronts ...*simHost) {
+		want := func(code int, host, path, client string, fronts ...*simHost) {
 			t.Helper()
 			for _, h := range fronts {
-				if got, body := h.get("http://"+host+path, "X-Forwarded-For: "+client); got != status {
-					t.Errorf("%v: %s%s from %s: got %d %q, want %d", h, host, path, client, got, body, status)
+				if got, body := h.get("http://"+host+path, "X-Forwarded-For: "+client); got != code {
+					t.Errorf("%v: %s%s from %s: got %d %q, want %d", h, host, path, client, got, body, code)
 				}
 			}
 		}
@@ -55,7 +60,9 @@ func TestMaintenanceClosesOneSiteOnAllFronts(t *testing.T) {
 		lb3.stop()
 		on := control.MaintenanceCommand{On: true, Site: "SHOP.example.", For: time.Hour}
 		on.Allow = []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}
-		lb1.runMaintenance(on)
+		if r := lb1.runMaintenance(on); len(r.Closed) != 1 || len(r.Closed[0].Allow) != 1 {
+			t.Errorf("got %+v", r)
+		}
 		lb3.start()
 		const visitor = "198.51.100.1"
 		want(503, "shop.example", "/", visitor, all...)
@@ -74,6 +81,13 @@ func TestMaintenanceClosesOneSiteOnAllFronts(t *testing.T) {
 		}
 		time.Sleep(time.Hour)
 		want(200, "shop.example", "/", visitor, all...)
+		for site, entries := range map[string]int{"shop.example": 1, "blog.example": 0} {
+			history, err := lb1.client().History(c.ctx, status.TimelineQuery{Site: site, Since: time.Now().Add(-2 * time.Hour)})
+			c.must(err)
+			if got := slices.DeleteFunc(history.Entries, func(e status.Entry) bool { return e.Kind != status.EntryMaintenance }); len(got) != entries {
+				t.Errorf("the history of %s has %+v", site, got)
+			}
+		}
 
 		lb1.runMaintenance(control.MaintenanceCommand{On: true})
 		_, err = lb2.client().Maintenance(c.ctx, control.MaintenanceCommand{Off: true, Site: "blog.example"})

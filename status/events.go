@@ -344,6 +344,9 @@ func (h *History) recordOutages(cs *clusterStatus) {
 			if len(c.Members) > 0 || c.kind == causeFailedRequests {
 				e.Why = c.SubjectText() + ": " + c.What
 			}
+			if c.kind == causeMaintenance {
+				e.Sites = slices.Clone(c.Sites)
+			}
 			h.outages[c.causeKey] = &outageEvent{Event: h.events.begin(e, now), what: c.What}
 		}
 		if e, f := h.outages[c.causeKey], cs.farmOf(c); e != nil && f != nil {

@@ -175,7 +175,13 @@ func (cs *clusterStatus) collectFailureEvidence(f *farmStatus) evidence {
 	case hitsPages && cs.now.Sub(p.onset.at) >= minUnclearAge && cs.now.Sub(p.diagnosedAt) >= minUnclearAge:
 		e.doubt.explanation = unclearCause + "; backhand errors lists the failed requests"
 	}
-	if !hitsPages && queue == nil && e.alone == nil {
+	// Errors that come only from hosts without the release are no evidence against it.
+	isAffected := func(m *memberStatus) bool {
+		isReleased := slices.ContainsFunc(e.releases, func(r Release) bool { return r.Member == m.member.Name })
+		return isReleased && (m.health.Pages != node.HealthWorking || m.errorRate > 0 || m.condition != Well)
+	}
+	isOfOthers := !isOutage && hang == "" && !slices.ContainsFunc(f.members, isAffected)
+	if (!hitsPages || isOfOthers) && queue == nil && e.alone == nil {
 		e.releases = nil
 	}
 	e.hitsOthers = slices.ContainsFunc(m.failing, func(m *memberStatus) bool {

@@ -3,6 +3,7 @@ package status
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"time"
 
 	"backhand/gossip/finding"
@@ -34,12 +35,14 @@ func (cs *clusterStatus) maintenanceCauses() (all []trackedCause) {
 	for _, m := range cs.info.Maintenance[:min(len(cs.info.Maintenance), maxCausesPerKind)] {
 		c := trackedCause{causeKey: causeKey{causeMaintenance, m.Label()}, Level: finding.LevelLook}
 		c.Text, c.What = m.Site+" is closed for maintenance", m.Label()+", by "+m.By
-		c.Remedy = "run backhand maintenance off " + m.Site + " when you are done"
+		c.Remedy = strings.TrimSpace("run backhand maintenance off "+m.Site) + " when you are done"
 		if m.Site == "" {
-			c.Text, c.Remedy = "All sites are closed for maintenance", "run backhand maintenance off when you are done"
+			c.Text = "All sites are closed for maintenance"
+		} else {
+			c.Sites = []string{m.Site}
 		}
 		if !m.Until.IsZero() {
-			c.What += ", until " + m.Until.Format("2006-01-02 15:04 MST")
+			c.Explanation = "It ends at " + m.Until.Format("2006-01-02 15:04 MST")
 		}
 		all = append(all, c)
 	}

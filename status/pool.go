@@ -16,7 +16,7 @@ const eventStatePool = "pool"
 
 const (
 	// A queue that returns within poolPause continues its event.
-	poolPause = 5 * time.Minute
+	poolPause = time.Minute
 	// Below minFreeCPUs, more workers would only share them.
 	minFreeCPUs = 0.2
 )
@@ -66,14 +66,24 @@ func (cs *clusterStatus) findPool(m *memberStatus) *Pool {
 	n := m.member.Node
 	p, free := n.Stats.Use.Pool, cs.history.hosts[n.ID].freeCPUs(n)
 	sharesFault := func(s node.Service) bool { return cs.findFarm(s.Farm).diagnosis.code == diagnosisShared }
-	advice := ". If the database is quick, add workers."
+	finishesNothing := func(s node.Service) bool {
+		return slices.ContainsFunc(cs.findFarm(s.Farm).members, func(o *memberStatus) bool {
+			active, _, _ := o.member.Counts()
+			return o.member.Node == n && active > 0 && !o.history.hasJustCompleted(cs.now)
+		})
+	}
+	setting, action := "the number of workers", "add workers"
+	if strings.Contains(p.Socket, "php") || strings.Contains(p.Socket, "fpm") {
+		setting, action = "pm.max_children", "raise pm.max_children"
+	}
+	advice := ". If the database is quick, " + action + "."
 	switch {
 	case free < minFreeCPUs:
 		advice = ", so more workers would not help."
+	case slices.ContainsFunc(n.Services, finishesNothing):
+		advice = ". No request finishes, so check what the workers wait for, such as the database."
 	case slices.ContainsFunc(n.Services, sharesFault):
-		advice = ". Requests have not risen, so check the database first."
-	case strings.Contains(p.Socket, "php"), strings.Contains(p.Socket, "fpm"):
-		advice = ". If the database is quick, raise pm.max_children."
+		advice = ". Requests have not risen, so check the database first, and only then " + setting + "."
 	}
 	text := describePool(p, "wait", "are") + ". Its CPUs are " + describeFreeCPUs(free) + advice
 	return &Pool{human.Printable(p.Socket), p.Waiting, p.Workers, text}

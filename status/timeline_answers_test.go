@@ -159,7 +159,7 @@ func TestFullPoolIsToldFromFullCPUs(t *testing.T) {
 	}{
 		"a small pool":    {0.9, false, ". Its CPUs are 90% free. If the database is quick, raise pm.max_children."},
 		"full CPUs":       {0.05, false, ". Its CPUs are full, so more workers would not help."},
-		"a slow database": {0.9, true, ". Its CPUs are 90% free. Requests have not risen, so check the database first."},
+		"a slow database": {0.9, true, ". Its CPUs are 90% free. Requests have not risen, so check the database first, and only then pm.max_children."},
 	} {
 		s := status.NewSimCluster(3).SetPages(60, 0, 0).Advance(90)
 		n := s.Node("www2")
@@ -176,6 +176,17 @@ func TestFullPoolIsToldFromFullCPUs(t *testing.T) {
 		wantNoTexts(t, name+", afterwards", getPage(s.Advance(60), ""), wait)
 		status.WantTexts(t, name+", in the past", getPage(s, fmt.Sprint("?when=", s.Now.Add(-70*time.Second).Unix())), "Up to 15 requests waited")
 	}
+}
+
+func TestFullPoolThatFinishesNothingGetsNoAdviceToGrow(t *testing.T) {
+	s := status.NewSimCluster(3).SetPages(60, 0, 0).Advance(90)
+	n := s.Node("www2")
+	n.Stats.CPUIdle, n.Stats.Use = 0.9, node.HostUse{Cores: 4, Pool: node.Pool{Socket: "php8.2-fpm.sock", Waiting: 15, Workers: 5}}
+	service := &n.Services[0]
+	service.Detailed, service.InFlight, service.Working, service.Completions = true, 20, 20, 0
+	page := getPage(s.Advance(8), "")
+	status.WantTexts(t, "the page", page, "No request finishes")
+	wantNoTexts(t, "the page", page, "max_children")
 }
 
 func TestMissingPeakHasItsReason(t *testing.T) {

@@ -92,6 +92,8 @@ func (t *Timeline) addEntries(events []Event, r *timelineReader) {
 		isOfLane := slices.ContainsFunc(t.Hosts, func(l Lane) bool { return l.Name == e.Member })
 		switch {
 		case r.q.Farm+r.q.Site == "":
+		case e.Farm == "" && r.q.Site != "" && len(e.Sites) > 0 && !r.hasFarm(r.q.Site) && !slices.ContainsFunc(e.Sites, isOfSite):
+			continue
 		case e.Farm == "" && (e.Member == "" || isOfLane):
 		case e.Farm == "" || !r.hasFarm(e.Farm):
 			continue

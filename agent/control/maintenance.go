@@ -21,9 +21,15 @@ type MaintenanceCommand struct {
 
 // MaintenanceReport is the result of a [MaintenanceCommand].
 type MaintenanceReport struct {
-	Names  []string             `json:"names,omitempty"` // of the command's site
-	Closed []status.Maintenance `json:"closed"`          // after the command
-	Fronts []MaintenanceFront   `json:"fronts"`
+	Names  []string           `json:"names,omitempty"` // of the command's site
+	Closed []ClosedSite       `json:"closed"`          // after the command
+	Fronts []MaintenanceFront `json:"fronts"`
+}
+
+// ClosedSite is a site in maintenance, or all sites.
+type ClosedSite struct {
+	status.Maintenance
+	Allow []netip.Prefix `json:"allow,omitempty"`
 }
 
 // MaintenanceFront is the result of a [MaintenanceCommand] on one front.

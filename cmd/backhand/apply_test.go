@@ -191,6 +191,10 @@ func TestApplyGoesBackEverywhere(t *testing.T) {
 	f.apply(t.Context(), apply.Options{}, "has stopped working: 404", nil)
 	wantUnchanged()
 
+	f.write(0, "conf.d/site.toml", site+"[[route]]\nhost = 'shop.example'\nwhen = 'true'\nredirect = 'http://shop.example:"+f.ports[1]+"/'\n")
+	f.apply(t.Context(), apply.Options{}, "it redirects to itself", nil)
+	wantUnchanged()
+
 	// The file is valid, and fails only on the second front.
 	f.writeSite(0, "/", "allow = ['192.0.2.1']\n[log]\nlevel = 'warn'\n")
 	own := f.read(2, "conf.d/local.toml")

@@ -102,7 +102,11 @@ func formatMaintenance(cmd control.MaintenanceCommand, r control.MaintenanceRepo
 		if !m.Until.IsZero() {
 			end = "until " + m.Until.Local().Format(time.DateTime)
 		}
-		fmt.Fprintf(&b, "closed %s: %s, by %s\n", end, label, m.By)
+		allowed := "nobody"
+		if len(m.Allow) > 0 {
+			allowed = strings.Trim(fmt.Sprint(m.Allow), "[]")
+		}
+		fmt.Fprintf(&b, "closed %s: %s, by %s; open to %s\n", end, label, m.By, allowed)
 	}
 	if len(r.Closed) == 0 {
 		b.WriteString("all sites are open\n")

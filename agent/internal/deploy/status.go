@@ -73,7 +73,7 @@ func (d *Deployer) AddStatus(info *status.Info, now time.Time) {
 	if bad != nil {
 		info.Findings = append(info.Findings, newFinding(
 			"the release on "+rollout.JoinNames(bad)+" is bad, which stops other deployments",
-			"see backhand status there, and deploy the previous version there"))
+			"see backhand status there, and run backhand rollback"))
 	}
 	if failed != nil {
 		info.Findings = append(info.Findings, newFinding(

@@ -15,7 +15,6 @@ import (
 	"backhand/agent/internal/process/component"
 	"backhand/gossip/node"
 	"backhand/gossip/text/human"
-	"backhand/gossip/text/spelling"
 )
 
 // commandMessage is the channel message type with a query.
@@ -43,17 +42,13 @@ func (s *Switch) answer(q query) (answer, error) {
 	}
 	cfg, now := s.opt.Config(), time.Now()
 	a := answer{IsFront: s.isFront(cfg), Obeys: s.obeysOthers()}
-	switch {
-	case !a.IsFront, q.Site == allSites:
-	case servesName(cfg, q.Site):
-		a.Names = namesOf(cfg, q.Site)
-		a.Farms = farmsOf(cfg, a.Names)
-	default:
-		var names []string
-		for _, site := range cfg.Sites {
-			names = append(names, site.Names...)
+	if a.IsFront && q.Site != allSites {
+		var isKnown bool
+		a.Nearest, isKnown = findSiteName(cfg, q.Site)
+		if isKnown {
+			a.Names = namesOf(cfg, q.Site)
+			a.Farms = farmsOf(cfg, a.Names)
 		}
-		a.Nearest = spelling.Nearest(q.Site, names)
 	}
 	for e := range s.table.All {
 		if e.IsSet(now) || e.Key == q.Site || slices.Contains(a.Names, e.Key) {
@@ -114,7 +109,10 @@ func (s *Switch) Execute(ctx context.Context, c control.MaintenanceCommand) (rep
 	if q.Changes != nil {
 		replies = s.askAll(ctx, q)
 	}
-	report.Closed, report.Fronts = s.describe(time.Now()), describeFronts(replies, c.On)
+	report.Closed, report.Fronts = []control.ClosedSite{}, describeFronts(replies, c.On)
+	for _, closed := range s.list(time.Now()) {
+		report.Closed = append(report.Closed, control.ClosedSite{Maintenance: closed.describe(time.Now()), Allow: closed.Allow})
+	}
 	return report, nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"backhand/agent/config"
+	"backhand/gossip/text/spelling"
 )
 
 // namesOf returns all names of the site that has a name. A name that no route spells out, such as
@@ -20,11 +21,25 @@ func namesOf(cfg *config.Config, name string) []string {
 	return []string{name}
 }
 
-// servesName reports whether some route is meant for a name.
-func servesName(cfg *config.Config, name string) bool {
+// listsName reports whether the host of some route covers a name.
+func listsName(cfg *config.Config, name string) bool {
 	matches := func(host string) bool { return host == name || isBelow(name, host) }
-	return slices.ContainsFunc(cfg.Sites, func(s config.Site) bool { return len(s.Names) == 0 || slices.ContainsFunc(s.Names, matches) }) ||
+	return slices.ContainsFunc(cfg.Sites, func(s config.Site) bool { return slices.ContainsFunc(s.Names, matches) }) ||
 		slices.ContainsFunc(cfg.Route, func(r config.Route) bool { return slices.ContainsFunc(r.Host, matches) })
+}
+
+// findSiteName reports whether a name may be that of a site. Otherwise it may suggest the one that was
+// meant. A route without a host serves any name, but one that resembles a site's is a typing error.
+func findSiteName(cfg *config.Config, name string) (nearest string, ok bool) {
+	if listsName(cfg, name) {
+		return "", true
+	}
+	var names []string
+	for _, site := range cfg.Sites {
+		names, ok = append(names, site.Names...), ok || len(site.Names) == 0
+	}
+	nearest = spelling.Nearest(name, names)
+	return nearest, ok && nearest == ""
 }
 
 // isBelow reports whether pattern is a wildcard that covers name.

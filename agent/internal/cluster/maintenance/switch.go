@@ -182,24 +182,23 @@ func (s *Switch) Run(ctx context.Context) { s.table.Replicate(ctx) }
 
 // AddStatus implements [component.Component].
 func (s *Switch) AddStatus(info *status.Info, now time.Time) {
-	info.Maintenance = s.describe(now)
+	for _, c := range s.list(now) {
+		info.Maintenance = append(info.Maintenance, c.describe(now))
+	}
 	info.Findings = append(info.Findings, s.table.Findings(finding.Maintenance, "sites in maintenance", now)...)
 }
 
-// describe returns the entries without their addresses, which scripts of the site could read.
-func (s *Switch) describe(now time.Time) (all []status.Maintenance) {
-	for _, c := range s.list(now) {
-		m := status.Maintenance{By: human.Printable(c.By)}
-		if c.Key != allSites {
-			m.Site = human.Printable(c.Key)
-		}
-		for _, farm := range c.Farms {
-			m.Farms = append(m.Farms, human.Printable(farm))
-		}
-		if !c.Expires.IsZero() { // the wall clock may have been stepped since
-			m.Until = now.Add(c.Expires.Sub(now)).Round(time.Second)
-		}
-		all = append(all, m)
+// describe returns the entry without its addresses, which scripts of the site could read in the status.
+func (c closure) describe(now time.Time) status.Maintenance {
+	m := status.Maintenance{By: human.Printable(c.By)}
+	if c.Key != allSites {
+		m.Site = human.Printable(c.Key)
 	}
-	return all
+	for _, farm := range c.Farms {
+		m.Farms = append(m.Farms, human.Printable(farm))
+	}
+	if !c.Expires.IsZero() { // the wall clock may have been stepped since
+		m.Until = now.Add(c.Expires.Sub(now)).Round(time.Second)
+	}
+	return m
 }

@@ -41,8 +41,8 @@ type Finder struct {
 	last        node.Pool
 }
 
-// connections counts those that a server has accepted.
-type connections struct{ accepted, unread, unreadBefore int }
+// connections counts those that a server has accepted. They are its workers only while others wait.
+type connections struct{ workers, unread, unreadBefore int }
 
 // Find returns the longest queue, and must be called once for each beat. open is the number of requests
 // at the host's web servers, and isOwn selects the agent's own listeners.
@@ -65,7 +65,7 @@ func (f *Finder) Find(now time.Time, open int, isOwn func(name string) bool) (po
 		c, p := f.connections[name], node.Pool{Socket: name}
 		switch {
 		case min(backlog, before[name]) >= minWaiting:
-			p.Waiting, p.Workers = backlog, c.accepted
+			p.Waiting, p.Workers = backlog, c.workers
 		case min(c.unread, c.unreadBefore) >= minWaiting && c.unread <= open: // idle connections hide its workers
 			p.Waiting = c.unread
 		}
@@ -86,7 +86,10 @@ func (f *Finder) countConnections(now time.Time) {
 			return
 		}
 		c := f.connections[s.Name]
-		c.accepted, c.unreadBefore = c.accepted+1, before[s.Name].unread
+		c.unreadBefore = before[s.Name].unread
+		if f.backlogs[s.Name] > 0 {
+			c.workers++
+		}
 		if s.Queue >= minRequestSize {
 			c.unread++
 		}

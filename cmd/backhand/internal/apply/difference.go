@@ -62,8 +62,9 @@ var (
 	tableStart   = regexp.MustCompile(`^[\s#]*\[\[?\s*([\w."'-]+)\s*\]\]?\s*(#.*)?$`)
 	settingStart = regexp.MustCompile(`^[\s#]*([\w."'-]+)\s*=\s`)
 
-	secretName  = regexp.MustCompile(`(?i)header|secret|token|passw|authorization|key|notify|tracing|mirror|body`)
-	secretValue = regexp.MustCompile(`(?i)://[^/\s]*@|\b(header|cookie|query)\w*\s*\(|\?\S+=|bearer|secret|token|passw`)
+	secretName    = regexp.MustCompile(`(?i)header|secret|token|passw|authorization|key|notify|tracing|mirror|body`)
+	secretComment = regexp.MustCompile(`(?i)(key|secret|token|passw)\w*\s*[:=]`)
+	secretValue   = regexp.MustCompile(`(?i)://[^/\s]*@|\b(header|cookie|query)\w*\s*\(|\?\S+=|bearer|secret|token|passw`)
 )
 
 // secrets numbers the hidden values, so that a difference still shows which of them have changed.
@@ -89,8 +90,8 @@ func (s secrets) hide(saved []byte) []byte {
 			kept = line[:strings.Index(line, "=")+1] + " "
 			isSecret = secretName.MatchString(table+"."+m[1]) || (isInSecret && line[0] <= ' ')
 			isInSecret = isSecret
-		} else if isComment { // prose, unless it has quotes
-			isSecret = strings.ContainsAny(line, `"/`) && secretValue.MatchString(line)
+		} else if isComment {
+			isSecret = secretComment.MatchString(line) || (strings.ContainsAny(line, `"/`) && secretValue.MatchString(line))
 		}
 		if strings.TrimSpace(line) != "" && (isSecret || ((kept != "" || !isComment) && secretValue.MatchString(line))) {
 			if s[line] == 0 {

@@ -17,6 +17,7 @@ farm = "FARM"
 [route.response_headers]
 X-Pass="HUSH"
 # X-Old = "HUSH"
+# the old key: HUSH
 [notify]
 url = "https://hooks.example/HUSH"
 [[route]]

@@ -164,6 +164,12 @@ func (f *Front) prepare(ctx context.Context, p proposal) (result plan, err error
 			return result, err
 		}
 	}
+	lost := slices.DeleteFunc(slices.Clone(f.survey.Sites), func(name string) bool {
+		return slices.ContainsFunc(f.next.Sites, func(s config.Site) bool { return slices.Contains(s.Names, name) })
+	})
+	if len(lost) > 0 {
+		result.Notes = append(result.Notes, "no route will list "+human.List(slices.Compact(lost), 8)+" any more")
+	}
 	result.Dangers = filecheck.Warnings(ctx, f.Agent, f.next)
 	if text, err := f.Agent.CutOff(ctx, f.next); err == nil && text != "" {
 		result.Dangers = append(result.Dangers, text)

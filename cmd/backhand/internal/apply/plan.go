@@ -121,7 +121,7 @@ func (c *Command) findObjections() error {
 	var lines []string
 	for _, f := range c.fronts {
 		if files := f.plan.Conflicts; len(files) > 0 {
-			lines = append(lines, fmt.Sprintf("%s: it has changes that %s lacks, in %s: run apply there, or copy them here",
+			lines = append(lines, fmt.Sprintf("%s: it has changes that %s lacks, in %s: copy them here or, if you have none, run apply there",
 				f.Host.Name, c.source.Host.Name, human.Printable(human.List(files, 8))))
 		}
 		for _, text := range f.plan.Dangers {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -85,6 +86,9 @@ func (v visit) try(ctx context.Context) (status int, _ error) {
 		return 0, err
 	}
 	_ = res.Body.Close()
+	if to, err := res.Location(); err == nil && to.String() == v.url && len(res.Cookies()) == 0 {
+		return 0, errors.New("it redirects to itself")
+	}
 	return res.StatusCode, nil
 }
 

@@ -169,6 +169,7 @@ func (c *wholeCluster) revive(host int) {
 	c.lab.Rejoin(host + 1)
 	c.www[host].run(`systemctl reset-failed; systemd-run -u sshd -p KillMode=process /usr/sbin/sshd -D -f /dev/null -h /etc/ssh/host_key
 		/usr/local/bin/install-release "$(tail -n 1 /srv/installed)"; systemctl start backhand`)
+	c.client.CloseIdleConnections() // the host has forgotten them
 	c.isOff[host].Store(false)
 }
 
@@ -383,9 +384,9 @@ func testMaintenance(c *wholeCluster) {
 		c.t.Errorf("got the page %q", body)
 	}
 	for _, h := range c.www {
-		h.run(`sed -i 's|^# check_pages.*|check_pages = ["/whoami", "/article"]|' /etc/backhand/backhand.toml; backhand reload`)
+		h.run(`sed -i 's|^# check_pages.*|check_pages = ["/about", "/contact"]|' /etc/backhand/backhand.toml; backhand reload`)
 	}
-	c.succeed(0, deployAll("v1", ""), "Deployed v1 on 3 hosts, and it is good")
+	c.succeed(0, deployAll("v1", ""), "2 of check_pages")
 	c.fail(0, deployAll("bad2", "--health-timeout 5s"), "backhand rollback")
 	c.succeed(0, "backhand rollback")
 	c.www[2].runUntilSuccess("backhand status | grep 'All sites are closed for maintenance'")

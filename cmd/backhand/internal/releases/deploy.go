@@ -104,7 +104,14 @@ func (c *Cluster) install(ctx context.Context, members []*member, waves [][]*mem
 	}
 	stopNote()
 	b.close()
-	return cmp.Or(describeFailure(members), ctx.Err())
+	err := describeFailure(members)
+	if m := members[0]; err != nil && len(c.members) == 1 && len(c.off) > 0 && !m.outcome.HasRun && !m.isLost() {
+		return fmt.Errorf("%w\n%s is the only member that is on: wait for another, or accept a gap with --force", err, m.Host.Name)
+	}
+	if err == nil && ctx.Err() != nil {
+		fmt.Fprintln(c.Out, "To finish, repeat this command.")
+	}
+	return cmp.Or(err, ctx.Err())
 }
 
 // isLost reports whether the connection has ended, so that the host's state is unknown.

@@ -255,7 +255,7 @@ directory = {{toml .Directory}}
 secret = {{toml .}}
 {{end}}{{end}}
 {{- define "site" -}}
-# Written by 'backhand setup'. To undo that, delete this file on each host, and reload.
+# Written by 'backhand setup'. To undo that, delete this file, and {{if .Balancer}}run 'backhand apply'{{else}}reload{{end}}.
 {{with .Origin}}
 [[serve]]
 farm = {{toml $.Farm}}

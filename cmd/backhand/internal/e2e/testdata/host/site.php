@@ -25,6 +25,8 @@ if ($path == '/login' || $path == '/admin/login') {
     foreach (['FOR', 'PROTO', 'HOST'] as $name) {
         echo $_SERVER["HTTP_X_FORWARDED_$name"], ' ';
     }
+} elseif ($path == '/about' || $path == '/contact') {
+    echo "<h1>$path</h1>";
 } elseif (str_starts_with($path, '/article')) {
     usleep(200000);
 } elseif ($path != '/') {
