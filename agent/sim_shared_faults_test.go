@@ -19,8 +19,10 @@ import (
 	"testing"
 	"time"
 
+	"backhand/agent/control"
 	"backhand/gossip/gossiptest/lab"
 	"backhand/gossip/pace"
+	"backhand/status"
 )
 
 // sharedFault is a site with the file that setup writes, and a fault that hits all of its hosts.
@@ -315,4 +317,24 @@ func (r *sharedFaultRun) loadPage(s *twinSite, c *twinClient, path string, dice 
 		}
 	}
 	return false
+}
+
+// A host that returns after a release has an error of its own, which is too short to be compared.
+func TestReleaseIsNotBlamedForAHostWithoutIt(t *testing.T) {
+	simulate(t, 1, func(c *simCluster) {
+		s := c.startSite(siteLayout{fronts: 1, members: 2, check: true})
+		released, other := s.members[0], s.members[1]
+		s.startTraffic(s.fronts[0], "/")
+		time.Sleep(time.Minute)
+		c.must(s.wait(s.deploy(released, goodRelease, control.Deployment{Version: "v2"})))
+		other.app.set(brokenPages)
+		for range 20 {
+			time.Sleep(time.Second / 2)
+			for _, cause := range s.fronts[0].agent.View().Verdict.Causes {
+				if cause.Diagnosis == status.DiagnosisRelease {
+					t.Fatalf("got %+v", cause)
+				}
+			}
+		}
+	})
 }

@@ -88,11 +88,12 @@ func newGap(from, until time.Time, agent string) Entry {
 func (t *Timeline) addEntries(events []Event, r *timelineReader) {
 	t.Entries = append([]Entry{}, r.gaps...)
 	isOfSite := func(label string) bool { return isSameSite(label, r.q.Site) }
+	isFarm := slices.ContainsFunc(t.Sites, func(s SiteTotal) bool { return s.Farm == r.q.Site })
 	for _, e := range MergeDeploySteps(events) {
 		isOfLane := slices.ContainsFunc(t.Hosts, func(l Lane) bool { return l.Name == e.Member })
 		switch {
 		case r.q.Farm+r.q.Site == "":
-		case e.Farm == "" && r.q.Site != "" && len(e.Sites) > 0 && !r.hasFarm(r.q.Site) && !slices.ContainsFunc(e.Sites, isOfSite):
+		case e.Farm == "" && r.q.Site != "" && len(e.Sites) > 0 && !isFarm && !slices.ContainsFunc(e.Sites, isOfSite):
 			continue
 		case e.Farm == "" && (e.Member == "" || isOfLane):
 		case e.Farm == "" || !r.hasFarm(e.Farm):

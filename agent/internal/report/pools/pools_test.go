@@ -71,6 +71,19 @@ func TestKernelShowsAFullPool(t *testing.T) {
 	}
 }
 
+func TestWorkersAreNotCountedBeforeAllAreBusy(t *testing.T) {
+	backlog, now := 0, time.Now()
+	f := Finder{List: func(listeners bool, visit func(Socket)) {
+		visit(Socket{Name: "php.sock", Queue: backlog, IsAccepted: !listeners})
+	}}
+	f.Find(now, 20, isNotOwn)
+	backlog, f.listAt = 9, now.Add(time.Minute)
+	f.Find(now, 20, isNotOwn)
+	if got := f.Find(now, 20, isNotOwn); got.Waiting != 9 || got.Workers != 0 {
+		t.Errorf("got %+v", got)
+	}
+}
+
 func TestManySocketsTakeLittleTime(t *testing.T) {
 	for open, limit := range map[int]time.Duration{1: 0, 20: time.Millisecond} {
 		synctest.Test(t, func(t *testing.T) {
