@@ -20,7 +20,7 @@ func TestGETToStoppedMemberIsHedged(t *testing.T) {
 	const file = "{head}\n[[farm]]\nname = \"web\"\nmember = [ { name = \"a\", url = %q }, { name = \"b\", url = %q } ]\n" +
 		"[[route]]\npath = \"/\"\nfarm = \"web\"\nchain = [\"byAge\"]\n%s"
 	stops := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		if r.URL.RawQuery == "stop" {
+		if r.URL.RawQuery == "id=666" {
 			<-r.Context().Done()
 		}
 	}))
@@ -28,9 +28,9 @@ func TestGETToStoppedMemberIsHedged(t *testing.T) {
 	for more, want := range map[string]int{"hedge = true": 200, "[proxy]\nresponse_head = \"500ms\"\n": 504} {
 		f := startAgent(t, fmt.Sprintf(file, stops.URL, startOrigin(t, "b").URL, more), Options{})
 		for range 200 { // build up the hedging budget; a busy machine uses some of it
-			_, _, _ = get(f.url + "/")
+			_, _, _ = get(f.url + "/?id=1")
 		}
-		if status, text, err := get(f.url + "/?stop"); status != want {
+		if status, text, err := get(f.url + "/?id=666"); status != want {
 			t.Fatalf("with %q: %d %q, %v", more, status, text, err)
 		}
 		if want == 200 {

@@ -5,6 +5,7 @@ package agent
 import (
 	"net/http"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -101,7 +102,7 @@ func TestRefusedClientsHideNoOutage(t *testing.T) {
 		h, clients := s.members[0], s.newClients(40, 8)
 		s.browse(h, clients)
 		s.setRule(func(r *http.Request) int { return map[bool]int{true: 403}[r.Header.Get("X-Forwarded-For") != ""] })
-		s.browse(h, clients)
+		s.browse(h, slices.Repeat(clients, 3)) // until most recent visits are refused
 		s.wantMessages(2*time.Minute, "turned away")
 		s.setRule(func(*http.Request) int { return 500 })
 		s.browse(h, clients)

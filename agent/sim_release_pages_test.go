@@ -227,11 +227,11 @@ func TestRollbackAdviceNamesNoBadRelease(t *testing.T) {
 	lab.Long(t)
 	for _, isBad := range []bool{false, true} {
 		simulateQuietSite(t, 1, cheapCheck+"check_pages = ['/', '/cart']\n", func(s *notifiedSite) {
-			h, options, want := s.members[0], inPlace, "backhand deploy with v2"
+			h, options, want := s.members[0], inPlace, "roll back there to v2"
 			options.Version = "v2"
 			if isBad {
 				s.wantError(s.wait(s.deploy(h, brokenCart, options)), "the release is bad")
-				want = "backhand deploy with the last version that worked"
+				want = "roll back there to the last version that worked"
 			} else {
 				s.must(s.wait(s.deploy(h, goodRelease, options)))
 			}
@@ -264,8 +264,8 @@ func TestRollbackAdviceNamesNoUnhealthyRelease(t *testing.T) {
 			s.setFault(hostnettest.None, h, peer)
 			s.must(s.wait(rollback))
 			s.setOutage(deadRelease)
-			s.wantMessages(2*time.Minute, "backhand deploy with the last version that worked")
-			if text := fmt.Sprint(peer.agent.View().Verdict.Causes); strings.Contains(text, "with v2") {
+			s.wantMessages(2*time.Minute, "roll back there to the last version that worked")
+			if text := fmt.Sprint(peer.agent.View().Verdict.Causes); strings.Contains(text, "to v2") {
 				s.errorf("%v advises the release that failed: %s", peer, text)
 			}
 		})

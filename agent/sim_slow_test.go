@@ -115,6 +115,7 @@ func (s *timedSite) restartAll() {
 			h.start()
 		}
 	}
+	time.Sleep(time.Second) // the last one opens its control socket
 }
 
 func describeVerdict(v status.Verdict) (text string) {
@@ -339,6 +340,11 @@ func TestSimulatedHistoryKnowsWhetherAHostMayBeLost(t *testing.T) {
 			t.Parallel()
 			simulate(t, 1, func(c *simCluster) {
 				s := c.startTimedSite(2, 60*visitsPerSecond)
+				for _, h := range s.members {
+					if want == "no" { // the hosts are never full, so only the operator knows their limit
+						h.reload(strings.Replace(h.settings, "[[serve]]\n", "[[serve]]\ncapacity = 4\n", 1))
+					}
+				}
 				time.Sleep(11 * time.Minute)
 				peaks := s.readTimeline(s.database).Peaks
 				if len(peaks) != 1 || peaks[0].Survives != want {
@@ -347,7 +353,8 @@ func TestSimulatedHistoryKnowsWhetherAHostMayBeLost(t *testing.T) {
 				_, err := s.members[1].client().Command(s.ctx, control.Command{Do: "drain"})
 				s.must(err)
 				time.Sleep(time.Minute)
-				if spells := s.listSpells(s.database); (len(spells) == 0) != (want == "yes") {
+				spells := slices.DeleteFunc(s.readTimeline(s.database).Entries, func(e status.Entry) bool { return !e.IsTrouble() })
+				if (len(spells) == 0) != (want == "yes") {
 					t.Errorf("without a host, the spells are %+v", spells)
 				}
 			})

@@ -36,9 +36,12 @@ func (t *Timeline) addPeaks(r *timelineReader) {
 			continue
 		}
 		peak := Peak{Farm: name, At: p.Start, Until: p.Start.Add(history.PeakLength), Rate: p.Requests / p.Seconds, Busy: min(p.Busy/p.Seconds, 1)}
-		peak.Text = fmt.Sprintf("The busiest ten minutes of %s had %s requests/s, and its hosts were %s busy.",
-			t.labelFarm(name), FormatRate(peak.Rate), FormatWholePercent(peak.Busy))
 		peak.Survives, peak.Answer = judgeLoss(p.Demand)
+		peak.Text = fmt.Sprintf("The busiest ten minutes of %s had %s requests/s", t.labelFarm(name), FormatRate(peak.Rate))
+		if peak.Answer != unmeasuredAnswer { // otherwise Busy counts only the CPUs
+			peak.Text += ", and its hosts were " + FormatWholePercent(peak.Busy) + " busy"
+		}
+		peak.Text += "."
 		isOverload := func(e Entry) bool { return e.Diagnosis == diagnosisOverload && e.Farm == name }
 		if peak.Survives != "no" && slices.ContainsFunc(t.Entries, isOverload) { // a mean hides a short crowd
 			peak.Survives = "no"
@@ -58,6 +61,9 @@ func (t *Timeline) explainMissingPeak(farm string) string {
 	return text + "that takes ten minutes with requests, and without slowness or an outage."
 }
 
+const unmeasuredAnswer = "It is unknown whether it would have survived the loss of a web server, because the others were " +
+	"never seen to do that much. To tell, set capacity in [[serve]], or drain one for some minutes at a busy time."
+
 // judgeLoss says whether a farm would have survived the loss of its largest member.
 func judgeLoss(d history.Demand) (survives, answer string) {
 	least, most := d.Least/d.Seconds, d.Most/d.Seconds
@@ -72,8 +78,7 @@ func judgeLoss(d history.Demand) (survives, answer string) {
 	case least > maxLoadAfterLoss:
 		survives, answer = "unknown", "The loss of a web server would have been close: the others would have been at least "+FormatWholePercent(least)+" busy."
 	case most > maxLoadAfterLoss:
-		return "unknown", "It is unknown whether it would have survived the loss of a web server, because the others were " +
-			"never seen to do that much. To tell, set capacity in [[serve]], or drain one for some minutes at a busy time."
+		return "unknown", unmeasuredAnswer
 	default:
 		survives, answer = "yes", "It would have survived the loss of a web server: the others would have been at most "+FormatWholePercent(max(most, 0.01))+" busy."
 	}

@@ -86,7 +86,7 @@ func (d *Deployer) requestTargets(ctx context.Context, origin *health.Origin, ta
 	pages := health.ListPages(d.opt.Config(), origin.Config, targets)
 	slices.SortStableFunc(pages, func(a, b health.Page) int { return cmp.Compare(pastOf(b), pastOf(a)) })
 	var results []health.PageResult
-	for r := range origin.RequestPages(ctx, pages) {
+	for r := range origin.RequestPages(ctx, pages, false) { // a deployment has its own timeouts
 		results = append(results, r)
 		if r.Reason == health.ReasonHang {
 			break

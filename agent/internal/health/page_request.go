@@ -58,7 +58,9 @@ func ListPages(cfg *config.Config, s config.Serve, targets []string) (all []Page
 // While the health check hangs, a page of its site would only take another worker. It is skipped,
 // or has the check's result if that is for the same URL. This does not apply directly after an
 // answer, because a worker that has become free may serve the page just before the check.
-func (s *Origin) RequestPages(ctx context.Context, pages []Page) iter.Seq[PageResult] {
+//
+// If isPatient is set, no page counts as hung before [Origins.MinTimeout].
+func (s *Origin) RequestPages(ctx context.Context, pages []Page, isPatient bool) iter.Seq[PageResult] {
 	timeout := max(s.Config.CheckTimeout, minPageTimeout)
 	return func(yield func(PageResult) bool) {
 		isAnswered := false
@@ -76,7 +78,7 @@ func (s *Origin) RequestPages(ctx context.Context, pages []Page) iter.Seq[PageRe
 				return result.Status
 			})
 			for !await(ctx, r.ended, timeout) {
-				isHung := time.Since(r.began) >= s.minTimeout()
+				isHung := !isPatient || time.Since(r.began) >= s.minTimeout()
 				if ctx.Err() != nil || (isHung && !yield(PageResult{Page: r.page, Reason: ReasonHang})) {
 					return
 				}

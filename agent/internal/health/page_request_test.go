@@ -53,7 +53,7 @@ func TestPagesAreFollowedWithinTheirSite(t *testing.T) {
 		"/ /limit /":                                "200; 429",
 	} {
 		var got []string
-		for r := range origin.RequestPages(t.Context(), ListPages(cfg, cfg.Serve[0], strings.Fields(targets))) {
+		for r := range origin.RequestPages(t.Context(), ListPages(cfg, cfg.Serve[0], strings.Fields(targets)), false) {
 			got = append(got, r.Describe())
 		}
 		if text := strings.Join(got, "; "); text != want {
@@ -74,7 +74,7 @@ func TestOverdueCheckSkipsNoPagesAfterAnAnswer(t *testing.T) {
 	defer server.Close()
 	origin, cfg := newPageOrigin(t, server.URL)
 	for _, want := range []int{3, 0} { // the second round begins with the overdue check
-		got := slices.Collect(origin.RequestPages(t.Context(), ListPages(cfg, cfg.Serve[0], []string{"/", "/a", "/b"})))
+		got := slices.Collect(origin.RequestPages(t.Context(), ListPages(cfg, cfg.Serve[0], []string{"/", "/a", "/b"}), false))
 		if len(got) != want {
 			t.Errorf("got %+v, want %d results", got, want)
 		}

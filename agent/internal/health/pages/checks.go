@@ -137,7 +137,7 @@ func (c *Component) startRound(ctx context.Context, f *farm, origin *health.Orig
 	targets := f.targets
 	c.rounds.Go(func() {
 		r := round{began: time.Now()}
-		for result := range origin.RequestPages(ctx, targets) {
+		for result := range origin.RequestPages(ctx, targets, true) {
 			r.results = append(r.results, result)
 			if result.Reason == health.ReasonHang { // the round may not end for long
 				r.hasHung = true
