@@ -16,6 +16,7 @@ func TestWhichRequestsAreForOnePage(t *testing.T) {
 		{"/", "/?utm_source=mail&fbclid=abc", true, true},
 		{"/?s=lamp", "/?s=table", true, true},
 		{"/poll?room=lobby", "/poll?room=office", true, true},
+		{"/news?1700000000", "/news", true, true},
 		{"/index.php?title=Jam&action=history", "/index.php?action=history&title=Bread", true, true},
 		{"/index.php?title=Jam&action=history", "/index.php?title=Jam&action=edit", false, true},
 		{"/index.php?title=Special:Search", "/index.php?title=Special:Log/a", false, true},

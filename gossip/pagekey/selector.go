@@ -21,6 +21,7 @@ func findSelector(path, query string) (first selector) {
 		case view != "":
 			return selector{name, view, true}
 		case first.name != "", name == "", strings.HasPrefix(name, "utm_"), strings.HasSuffix(name, "clid"):
+		case !hasValue && strings.Trim(name, "0123456789.") == "": // a number that defeats caches
 		case !hasValue, strings.Contains(name, "/"):
 			first.name = wildcard
 		case isEntryScript(path) && !takesAnyText(name) && isWord(value):
