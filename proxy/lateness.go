@@ -47,10 +47,7 @@ func (x *exchange) learnWait(wait time.Duration) {
 // judge returns the state of an attempt that awaits its response headers.
 func (at *attempt) judge(now time.Time) lateness {
 	x, waited, usual := at.x, now.Sub(at.sentAt), at.x.usualWait()
-	switch {
-	case usual == 0 && !x.isPageLoad() && !at.isLastResort:
-		return timely // it may be a long poll
-	case usual == 0 && x.route != nil:
+	if usual == 0 && x.route != nil {
 		usual = time.Duration(x.route.latency.P90.Load())
 	}
 	if patience := x.endpoint().hang.Patience(x.uptime(), usual); waited < patience {
@@ -88,13 +85,18 @@ func (at *attempt) updateState(now time.Time) {
 		return
 	}
 	countsAtOrigin := at.origin != nil && at.origin.Hangs != nil && !at.isStream && !x.isDeclaredStream()
-	countsAtMember := at.live != nil && x.route != nil && x.mayHang()
+	// A call without a usual time may be a long poll. That is worth a check, but no fault.
+	mayBePoll := !x.isPageLoad() && !at.isLastResort && x.usualWait() == 0
+	countsAtMember := at.live != nil && x.route != nil && x.mayHang() && !mayBePoll
 	if !countsAtOrigin && !countsAtMember {
 		return
 	}
 	state := at.judge(now)
 	if state == timely {
 		return
+	}
+	if mayBePoll {
+		state = slow
 	}
 	at.state = max(before, state)
 	if countsAtOrigin && before == timely {
