@@ -2,6 +2,7 @@ package pools
 
 import (
 	"net"
+	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -16,7 +17,10 @@ func isNotOwn(string) bool { return false }
 
 // startServer opens connections with a request each to a server that accepts and reads only some.
 func startServer(t *testing.T, network string, clients, accepted, read int) (socket string) {
-	address := map[string]string{"tcp": "127.0.0.1:0", "unix": filepath.Join(t.TempDir(), "php.sock")}[network]
+	dir, err := os.MkdirTemp("/tmp", "pool") // TMPDIR may be too long for a socket
+	must(t, err)
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	address := map[string]string{"tcp": "127.0.0.1:0", "unix": filepath.Join(dir, "php.sock")}[network]
 	ln, err := net.Listen(network, address)
 	must(t, err)
 	t.Cleanup(func() { ln.Close() })
