@@ -220,7 +220,7 @@ func TestProxyProtocolIn(t *testing.T) {
 }
 
 func TestOverlappingListeners(t *testing.T) {
-	t.Parallel()
+	// It is not parallel, because the child of another test would hold a closed listener until its exec.
 	o := startOrigin(t, "o1")
 	p := portOfAddr(freePort(t))
 	listen := func(addr string) string { return serveConfig(o, "[[listen]]\naddress = \""+addr+":"+p+"\"\n") }
