@@ -59,7 +59,11 @@ func (e *encoder) addTexts(all []*string) {
 	}
 }
 
+// addNumbers omits the zeros at the end, which every reader supplies.
 func (e *encoder) addNumbers(all []*float64) {
+	for len(all) > 0 && *all[len(all)-1] == 0 {
+		all = all[:len(all)-1]
+	}
 	e.addCount(len(all))
 	for _, n := range all {
 		e.entries = appendHundredths(e.entries, *n)

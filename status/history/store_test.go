@@ -246,7 +246,7 @@ func TestSize(t *testing.T) {
 			return len(appendFrame(nil, vary(withCosts(newRecord(epoch, length, hosts, 10), 60))))
 		}
 		total := minuteFiles.keep*24*60*size(time.Minute) + hourFiles.keep*31*24*size(time.Hour)
-		t.Logf("%d hosts take %d MiB", hosts, total>>20)
+		t.Logf("%d hosts take %.1f MiB", hosts, float64(total)/(1<<20))
 		if total > limit {
 			t.Errorf("that is more than %d MiB", limit>>20)
 		}
