@@ -29,7 +29,7 @@ type query struct {
 type answer struct {
 	IsFront bool                `json:"front"`
 	Obeys   bool                `json:"obeys"`
-	Entries []replicated.Record `json:"entries,omitempty"` // those that are set, and that of the site
+	Entries []replicated.Record `json:"entries,omitempty"` // of all closed sites, and of the queried site even if it is open
 	// Names and Farms are those of the site. If it is unknown, Nearest may name the one that was meant.
 	Names   []string `json:"names,omitempty"`
 	Farms   []string `json:"farms,omitempty"`

@@ -24,9 +24,8 @@ func (c *Command) activate(ctx context.Context) error {
 		}
 		return 0
 	}
-	rankSource := func(f *front) int { return map[bool]int{true: 1}[f == c.source] }
 	slices.SortStableFunc(c.fronts, func(a, b *front) int {
-		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.Host.Visitors, b.Host.Visitors), rankSource(a)-rankSource(b))
+		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.Host.Visitors, b.Host.Visitors), c.compareSourceLast(a, b))
 	})
 	for _, f := range c.fronts {
 		done, isLost, err := call[string](c, f, activateMethod, activation{Force: c.Force, Start: f.isNamed})
@@ -40,6 +39,18 @@ func (c *Command) activate(ctx context.Context) error {
 	return ctx.Err()
 }
 
+// compareSourceLast orders the operator's front after the others, because it has no earlier files.
+func (c *Command) compareSourceLast(a, b *front) int {
+	switch c.source {
+	case a:
+		return 1
+	case b:
+		return -1
+	}
+	return 0
+}
+
+// goBack undoes the change on all fronts, and returns cause with any further errors.
 func (c *Command) goBack(cause error) error {
 	problems := []error{cause}
 	for _, f := range slices.Backward(c.fronts) {

@@ -48,7 +48,9 @@ echo "$1" >>/srv/installed; rm /run/installing`
 
 func TestWholeCluster(t *testing.T) {
 	lab.Need(t, "root", "ip", "nft", "systemd-analyze", "ssh", "sshd", "sudo", "php")
-	for name, test := range map[string]func(*wholeCluster){"apply": testApply, "deploy": testDeployAll, "maintenance": testMaintenance} {
+	for name, test := range map[string]func(*wholeCluster){
+		"apply": testApply, "deploy": testDeployAll, "maintenance": testMaintenance, "deaths": testDeathsMidway,
+	} {
 		t.Run(name, func(t *testing.T) { test(startWholeCluster(t)) })
 	}
 }
@@ -402,4 +404,38 @@ func testMaintenance(c *wholeCluster) {
 	c.resume()
 	c.www[0].runUntilSuccess("backhand history | grep 'Maintenance: .*all sites, by'")
 	c.succeed(0, "backhand history; backhand status")
+}
+
+// testDeathsMidway lets a host die during a rollback, the deletion of a site, and a maintenance.
+func testDeathsMidway(c *wholeCluster) {
+	const site = "/etc/backhand/conf.d/wiki.toml"
+	c.write(c.www[0], site, "[[route]]\nhost = 'wiki.example'\nfarm = 'web'\n")
+	c.succeed(0, "backhand apply")
+	c.succeed(0, deployAll("slow1", "--no-verdict"))
+	c.succeed(0, deployAll("v2", "--no-verdict"))
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		c.findInstalling(2)
+		c.www[2].run("pkill -KILL -f 'backhand assist$|install-release slow1$'")
+		c.kill(2)
+	})
+	c.fail(0, "backhand rollback", "www3: the connection was lost")
+	wg.Wait()
+	c.settle()
+	c.fail(0, "rm "+site+"; backhand apply", "delete conf.d/wiki.toml", "www3 was not updated")
+	c.revive(2)
+	c.www[0].runUntilSuccess("backhand status | grep -i 'www3.*deploy'")
+	c.succeed(0, "backhand rollback", "back to slow1")
+	c.expectReleases("slow1", "slow1", "slow1")
+	c.succeed(0, "backhand apply", "delete conf.d/wiki.toml")
+	c.waitForAll()
+
+	c.mayFail.Store(true)
+	c.succeed(0, "backhand maintenance on")
+	c.kill(2)
+	c.www[0].runUntilSuccess("backhand status | grep '^www3 .*silent'")
+	c.succeed(0, "backhand maintenance off", "catches up")
+	c.revive(2)
+	c.expectStatus("/", 200, 0, 1, 2)
+	c.resume()
 }

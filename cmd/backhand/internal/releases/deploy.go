@@ -44,7 +44,7 @@ func (c *Cluster) Deploy(ctx context.Context, job Job, once string) error {
 		return errors.Join(err, c.suggestRollback(job.id(), members))
 	}
 	fmt.Fprintln(c.Out, describeSuccess(job.id(), members))
-	return c.reportOff("repeat this command")
+	return c.reportOff(members[0].order)
 }
 
 // suggestRollback returns the line that goes back as an error, or nil.
@@ -65,11 +65,21 @@ func (c *Cluster) hasWorked(e entry) bool {
 	})
 }
 
-func (c *Cluster) reportOff(remedy string) error {
+// nextStep says how to finish an order that some hosts have not followed. A rollback that all reachable
+// hosts have finished would go back one more release if it were simply repeated.
+func (o order) nextStep() string {
+	if o.ReturnTo == nil {
+		return "repeat this command"
+	}
+	return "repeat this command only if 'backhand rollback --dry-run' still leads back to " + human.Printable(o.ReturnTo.label())
+}
+
+// reportOff returns an error for the members that have missed an order.
+func (c *Cluster) reportOff(o order) error {
 	var problems []error
 	for _, h := range c.off {
-		problems = append(problems, fmt.Errorf("%s is off, and keeps its release: %s when it is back or, if it is gone for "+
-			"good, run 'backhand forget %s'", h.Name, remedy, human.NodeArgument(h.Name, h.ID)))
+		problems = append(problems, fmt.Errorf("%s is off, and keeps its release: when it is back, %s; if it is gone for "+
+			"good, run 'backhand forget %s'", h.Name, o.nextStep(), human.NodeArgument(h.Name, h.ID)))
 	}
 	return errors.Join(problems...)
 }
@@ -109,7 +119,7 @@ func (c *Cluster) install(ctx context.Context, members []*member, waves [][]*mem
 		return fmt.Errorf("%w\n%s is the only member that is on: wait for another, or accept a gap with --force", err, m.Host.Name)
 	}
 	if err == nil && ctx.Err() != nil {
-		fmt.Fprintln(c.Out, "To finish, repeat this command.")
+		fmt.Fprintf(c.Out, "To finish, %s.\n", members[0].order.nextStep())
 	}
 	return cmp.Or(err, ctx.Err())
 }
@@ -140,7 +150,7 @@ func describeFailure(members []*member) error {
 		switch {
 		case m.isLost():
 			problems = append(problems, m.Wrap(fmt.Errorf("%w; a command that has begun there will finish: "+
-				"see 'backhand status', and repeat this command", m.err)))
+				"see 'backhand status', and %s", m.err, m.order.nextStep())))
 		case m.err != nil && m.outcome.HasRun:
 			if output := strings.TrimSpace(remote.PrintableLines(m.outcome.Output)); output != "" {
 				m.err = fmt.Errorf("%w\nThe command's output there:\n  %s", m.err, strings.ReplaceAll(output, "\n", "\n  "))

@@ -40,7 +40,7 @@ func (c *Cluster) Rollback(ctx context.Context, settings Job, dryRun bool) error
 		return err
 	}
 	fmt.Fprintln(c.Out, human.Printable(describeSuccess(to, members)))
-	return c.reportOff("roll it back too")
+	return c.reportOff(members[0].order)
 }
 
 // findNewest returns the release that has begun last on any member, and the members that have it.

@@ -66,3 +66,10 @@ func TestHistoryIsBoundedForEachFarm(t *testing.T) {
 		t.Errorf("got %+v", h)
 	}
 }
+
+func TestUnfinishedRollbackIsNotSimplyRepeated(t *testing.T) {
+	m := &member{Conn: &remote.Conn{}, err: remote.ErrLost, order: order{ReturnTo: &id{Version: "v1"}}}
+	if got := describeFailure([]*member{m}).Error(); !strings.Contains(got, "--dry-run' still leads back to v1") {
+		t.Errorf("got %q", got)
+	}
+}
