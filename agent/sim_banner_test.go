@@ -135,12 +135,12 @@ func (s *bannerSite) hasJustLostVisit() bool {
 	return slices.ContainsFunc(s.visits, func(v *bannerVisit) bool { return !v.ok && !v.ended.IsZero() && time.Since(v.ended) < 3*time.Second })
 }
 
-// hasJustHeldVisit reports whether a visit that began before the last seconds has lasted into them.
-func (s *bannerSite) hasJustHeldVisit() bool {
+// hasHeldVisit reports whether a visit that began before the last period has lasted into it.
+func (s *bannerSite) hasHeldVisit(period time.Duration) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.ContainsFunc(s.visits, func(v *bannerVisit) bool {
-		return time.Since(v.began) > 4*time.Second && (v.ended.IsZero() || time.Since(v.ended) < 3*time.Second)
+		return time.Since(v.began) > period+time.Second && (v.ended.IsZero() || time.Since(v.ended) < period)
 	})
 }
 
@@ -172,7 +172,8 @@ func (s *bannerSite) findFalseClaim(banner string, kind outageKind, isOn bool) s
 		wrong = append(wrong, claimsService)
 	}
 	switch isShared := kind.isShared || len(s.members) == 1; {
-	case !isOn && kind.hangs && s.hasJustHeldVisit(): // new visits may overtake those in a queue
+	case !isOn && kind.hangs && s.hasHeldVisit(3*time.Second): // new visits may overtake those in a queue
+	case !isOn && kind.isSlow && s.hasHeldVisit(5*time.Second): // slowness ends after two quick seconds
 	case !isOn && bad == 0 && !s.hasJustLostVisit():
 		wrong = append(wrong, claimsFailure)
 		if kind.name == "web server stops" {
@@ -276,7 +277,7 @@ func (s *bannerSite) watchBanner(kind outageKind, isOn bool, seconds int) {
 			s.logf("the banner: %s", banner)
 		}
 		last = banner
-		if second > grace && claim != "" {
+		if claim != "" && (second > grace || (kind.isSlow && claimsLoad.MatchString(claim))) {
 			good, bad := s.countVisits(3*time.Second, kind.hangs)
 			s.errorf("fault %v for %d s, %d good and %d bad visits: %q is false in: %s", isOn, second, good, bad, claim, banner)
 		}

@@ -70,8 +70,11 @@ func (cs *clusterStatus) explainCauses(f *farmStatus, causes []trackedCause) {
 			c.Members, c.More = nil, 0 // the last error could have come from any
 		}
 		isAbout := c.kind != causeClosedFarm && (c.kind < causeNearCapacity || cs.findOverload(f) != nil)
-		if c.kind == causeMembersUnavailable && (f.diagnosis.code == diagnosisOverload || cs.onlySharesFault(f, *c)) {
+		if c.kind == causeMembersUnavailable && f.diagnosis.code == diagnosisOverload {
 			isAbout = false // more servers would not bring that one back
+		}
+		if (c.kind != causeNearCapacity || f.spell != nil) && cs.onlySharesFault(f, *c) {
+			isAbout = false
 		}
 		if isAbout && (lead < 0 || cmp.Or(cmp.Compare(causes[lead].Level, c.Level), cmp.Compare(c.kind, causes[lead].kind)) < 0) {
 			lead = i
@@ -110,11 +113,17 @@ func (cs *clusterStatus) onlySharesFault(f *farmStatus, c trackedCause) bool {
 	hasOwnFault := func(m *memberStatus) bool {
 		return m.condition == Lost && (!m.health.CheckTimesOut || m.isCutOff() || cs.now.Sub(m.conditionSince) > maxPatience)
 	}
-	if c.kind == causeNearCapacity {
-		return c.Diagnosis == "" && f.diagnosis.code == diagnosisShared
+	isShared, succeedsSlowly := f.diagnosis.code == diagnosisShared, cs.history.SharedPatience(f.name) > 0
+	switch {
+	case c.Diagnosis != "":
+		return false
+	case c.kind == causeNearCapacity:
+		return isShared
+	case c.kind == causeMembersUnavailable && (isShared || succeedsSlowly),
+		c.kind == causeNoMemberAvailable && succeedsSlowly && f.spell != nil && len(filterByCondition(f.members, Lost)) > 0:
+		return !slices.ContainsFunc(f.members, hasOwnFault)
 	}
-	isShared := f.diagnosis.code == diagnosisShared || cs.history.SharedPatience(f.name) > 0
-	return c.kind == causeMembersUnavailable && c.Diagnosis == "" && isShared && !slices.ContainsFunc(f.members, hasOwnFault)
+	return false
 }
 
 // firstSteps has the remedies for the causes of a farm without a diagnosis.

@@ -159,8 +159,10 @@ func (cs *clusterStatus) collectFailureEvidence(f *farmStatus) evidence {
 		return evidence{}
 	case f.isInMaintenance():
 		e.isMaintenance = true
-	case queue != nil && cs.now.Sub(p.downAt) <= errorGap: // it may be the backlog of that outage
-		return evidence{}
+	case (queue != nil || hang != "") && !hasRisen && !f.hasOutage() && f.spell.isShared():
+		e.symptom, e.isShared = symptomQueued, true // the spell has compared the requests for longer
+	case queue != nil && cs.now.Sub(p.downAt) <= errorGap, hasRisen && !f.hasOutage() && cs.now.Sub(p.sharedAt) <= errorGap:
+		return evidence{} // it may be the backlog of that fault
 	case queue != nil && (hasRisen || !p.onset.hasUsual):
 		e.overload = diagnosis{
 			explanation: "This is an overload: " + sanitizeFinding(*queue).ProblemText(), remedy: human.Printable(queue.Remedy), account: ", in an overload",

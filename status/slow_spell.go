@@ -262,6 +262,9 @@ func (s *slowSpell) isCurrent() bool {
 	return s.isUrgent || (!s.isRecovering && !s.evidence.mayBeBacklog())
 }
 
+// isShared reports whether all hosts are slow without more requests. s may be nil.
+func (s *slowSpell) isShared() bool { return s != nil && s.evidence.leading.code == diagnosisShared }
+
 // slowCause returns the cause for a farm in a slow spell.
 func (f *farmStatus) slowCause() trackedCause {
 	s := f.spell
