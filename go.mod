@@ -38,7 +38,7 @@ require (
 	go.opentelemetry.io/otel/sdk v1.48.0 // tracing: builds the spans of sampled requests; only agent/internal/report/tracing imports it
 	go.opentelemetry.io/otel/trace v1.48.0 // tracing: span contexts and tracestate
 	go4.org/netipx v0.0.0-20260823151212-3075585bcbeb // IP address sets for allow and deny rules
-	golang.org/x/crypto v0.62.0 // XChaCha20-Poly1305 to encrypt beats; cryptobyte to parse farm notes
+	golang.org/x/crypto v0.62.0 // XChaCha20-Poly1305 to encrypt beats; BLAKE2b to sign hops; cryptobyte to parse farm notes
 	golang.org/x/net v0.65.0 // multicast socket options, HPACK tables and the public suffix list
 	golang.org/x/sys v0.51.0 // socket options and terminal size; tests: namespaces
 	golang.org/x/term v0.49.0 // reads the password for sudo without showing it

@@ -81,7 +81,7 @@ func (p *hopAuthenticator) Newer(line string, c *proxy.Claim) bool {
 
 func wireClaim(c *proxy.Claim) wire.Claim {
 	return wire.Claim{
-		Response: c.Response, Sender: c.Sender, Method: c.Method, Target: c.Target,
+		Response: c.Response, Quick: c.Quick, Sender: c.Sender, Method: c.Method, Target: c.Target,
 		Hop: c.Hop, Limit: c.Limit, Load: c.Load, Refused: c.Refused,
 	}
 }

@@ -124,6 +124,7 @@ func TestHopSignatureDoesNotAllocate(t *testing.T) {
 	n := &node.Node{ID: node.ID{1}, Boot: 1_795_000_000_000, Sequence: 100}
 	p := newTestAuthenticator(t, wire.Enforce, n, wire.NewKey(1))
 	c, buf := sampleClaim(), make([]byte, 0, 128)
+	c.Quick = true
 	line := string(p.Append(nil, c))
 	var iface proxy.Proof = p // as the proxy calls it
 	allocs := componenttest.AllocsPerRun(func() {
@@ -140,6 +141,7 @@ func TestHopSignatureDoesNotAllocate(t *testing.T) {
 func BenchmarkHopSignature(b *testing.B) {
 	p := newTestAuthenticator(b, wire.Enforce, &node.Node{ID: node.ID{1}, Boot: 1_795_000_000_000, Sequence: 100}, wire.NewKey(1))
 	c, buf := sampleClaim(), make([]byte, 0, 128)
+	c.Quick = true
 	line := string(p.Append(nil, c))
 	b.ReportAllocs()
 	for b.Loop() {

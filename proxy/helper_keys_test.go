@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"hash"
+	"strings"
 	"sync"
 
 	"backhand/proxy/internal/message/headers"
@@ -57,7 +58,11 @@ func (k *testSigner) sign(dst []byte, c *Claim) []byte {
 	if c.Response {
 		s.text = append(s.text[:0], "response"...)
 	}
-	s.text = append(s.text, c.Sender[:]...)
+	version := "v1 "
+	if c.Quick {
+		version = "v2 "
+	}
+	s.text = append(append(s.text, version...), c.Sender[:]...)
 	for _, v := range [...][]byte{c.Method, c.Target, c.Hop, c.Limit, c.Load, c.Refused} {
 		s.text = binary.BigEndian.AppendUint64(s.text, uint64(len(v)))
 		s.text = append(s.text, v...)
@@ -65,7 +70,7 @@ func (k *testSigner) sign(dst []byte, c *Claim) []byte {
 	s.mac.Reset()
 	_, _ = s.mac.Write(s.text)
 	s.sum = s.mac.Sum(s.sum[:0])
-	return base64.RawURLEncoding.AppendEncode(append(dst, "v1 "...), s.sum)
+	return base64.RawURLEncoding.AppendEncode(append(dst, version...), s.sum)
 }
 
 var (
@@ -85,7 +90,9 @@ func (k *testSigner) Check(line string, c *Claim) error {
 	}
 	s := k.states.Get().(*macState)
 	defer k.states.Put(s)
-	s.line = k.sign(s.line[:0], c)
+	signed := *c
+	signed.Quick = strings.HasPrefix(line, "v2 ")
+	s.line = k.sign(s.line[:0], &signed)
 	if line != headers.UnsafeString(s.line) {
 		return errForged
 	}

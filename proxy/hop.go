@@ -159,6 +159,7 @@ func (x *exchange) appendRouteLimits(b, hopValue []byte) []byte {
 	if x.h.cfg.Proof != nil {
 		c := x.newClaim(false, x.h.cfg.Self)
 		c.Hop, c.Limit = hopValue, b[from:] // a load limit has no comma, so signatures differ
+		c.Quick = x.at.conn.QuickProofs
 		b = x.h.cfg.Proof.Append(append(b, ' '), c)
 	}
 	return append(b, "\r\n"...)

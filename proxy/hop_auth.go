@@ -27,6 +27,7 @@ type Proof interface {
 // of the request between the agents, and also bind a response to its request.
 type Claim struct {
 	Response bool
+	Quick    bool    // for Append: use version 2 of the signature
 	Sender   node.ID // the node that sends this request or response
 
 	Method, Target []byte
@@ -56,18 +57,22 @@ func (x *exchange) hopTarget() []byte {
 }
 
 // appendHopProof appends the signature of the given Backhand-Hop and Backhand-Limit values.
-func (x *exchange) appendHopProof(b, hopValue, limit []byte) []byte {
+func (at *attempt) appendHopProof(b, hopValue, limit []byte) []byte {
+	x := at.x
 	if x.h.cfg.Proof == nil {
 		return b
 	}
 	c := x.newClaim(false, x.h.cfg.Self)
-	c.Hop, c.Limit = hopValue, limit
+	c.Hop, c.Limit, c.Quick = hopValue, limit, at.conn.QuickProofs
 	before := len(b)
 	b = append(b, hop.HeaderProof+": "...)
 	from := len(b)
 	b = x.h.cfg.Proof.Append(b, c)
 	if len(b) == from {
 		return b[:before]
+	}
+	if !c.Quick {
+		b = append(b, "\r\n"+hop.HeaderOffer+": v2"...)
 	}
 	return append(b, "\r\n"...)
 }
@@ -82,7 +87,7 @@ func (x *exchange) prepareHopHeaders(refused string) {
 		return
 	}
 	c := x.newClaim(true, x.h.cfg.Self)
-	c.Load = x.loadBuf
+	c.Load, c.Quick = x.loadBuf, x.frontReadsQuickProofs()
 	if refused != "" {
 		c.Refused = []byte(refused)
 	}
@@ -91,6 +96,15 @@ func (x *exchange) prepareHopHeaders(refused string) {
 		// No ID, so it passes.
 		x.res.Fields = append(x.res.Fields, h1.Field{Name: proofHeaderName, Value: x.proofBuf})
 	}
+}
+
+// frontReadsQuickProofs reports whether the hop has used or offered version 2 of the signature.
+func (x *exchange) frontReadsQuickProofs() bool {
+	if hop.IsQuickProof(x.req.Value(h1.BackhandProof)) {
+		return true
+	}
+	offer, _ := x.req.Lookup(hop.HeaderOffer)
+	return string(offer) == "v2"
 }
 
 // provesSenderAlive reports whether err is only about missing beats, and the signature is newer.
@@ -146,6 +160,7 @@ func (at *attempt) verifyHopResponse() {
 	}
 	at.hopHeadersTrusted = err == nil
 	if at.hopHeadersTrusted {
+		at.conn.QuickProofs = at.conn.QuickProofs || hop.IsQuickProof(s.Value(h1.BackhandProof))
 		x.h.unsignedFrom.Clear(at.member.Node.ID)
 		return
 	}

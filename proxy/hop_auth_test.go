@@ -21,6 +21,7 @@ import (
 	"backhand/proxy/h1"
 	"backhand/proxy/internal/message/failure"
 	"backhand/proxy/internal/upstream/hop"
+	"backhand/proxy/internal/upstream/pool"
 )
 
 // interceptor is a man in the middle between a front and an agent. It edits the headers of
@@ -194,7 +195,7 @@ func TestProofsOfTamperedResponses(t *testing.T) {
 		{name: "the load was changed", onResponse: replaceInHeaders(`n=1 `, "n=0 "), want: resultLoadIgnored},
 		{name: "the load is there twice", onResponse: replaceInHeaders(`(Backhand-Load.*\r\n)`, "${1}${1}"), want: resultLoadIgnored},
 		{name: "the proof is gone", onResponse: replaceInHeaders(`Backhand-Proof: .*\r\n`, ""), want: resultLoadIgnored},
-		{name: "the proof is forged", onResponse: replaceInHeaders(`(Backhand-Proof: v1 .{9}).`, "${1}!"), want: resultLoadIgnored},
+		{name: "the proof is forged", onResponse: replaceInHeaders(`(Backhand-Proof: v2 .{9}).`, "${1}!"), want: resultLoadIgnored},
 		{name: "two signatures", onResponse: replaceInHeaders(`(Backhand-Proof: .*\r\n)`, "${1}${1}"), want: resultLoadIgnored},
 		{
 			name: "the load is gone, too", onResponse: replaceInHeaders(`Backhand-.*\r\n`, ""),
@@ -603,7 +604,7 @@ func FuzzResponseProof(f *testing.F) {
 		x := z.request("GET /a?b HTTP/1.1\r\nHost: x\r\n\r\n")
 		at := &x.at
 		x.res = new(h1.Response)
-		at.x, at.toAgent, at.member = x, true, z.asked
+		at.x, at.toAgent, at.member, at.conn = x, true, z.asked, new(pool.Conn)
 		head := string(h1.AppendStatusLine(nil, min(max(status, 100), 599), nil)) + fields
 		if _, err := h1.ParseResponse([]byte(head+"\r\n"), nil, h1.MethodGet, x.res); err != nil {
 			return
@@ -632,4 +633,36 @@ func FuzzResponseProof(f *testing.F) {
 			t.Errorf("%q was used without a valid signature", head)
 		}
 	})
+}
+
+// A connection changes to version 2 of the signature only if both agents know it. The next one
+// begins again with version 1, because it may reach another release.
+func TestProofVersionIsAgreedPerConnection(t *testing.T) {
+	version := regexp.MustCompile(`Backhand-Proof: (v\d)`)
+	for knowsOffer, want := range map[bool]string{true: "v1 v2 v2 v2 v1 v2", false: "v1 v1 v1 v1 v1 v1"} {
+		inLab(t, func(t *testing.T, l *lab) {
+			key := newTestSigner("secret", enforce)
+			l.proofs = map[string]Proof{"front": key, "www1": key}
+			var seen []string
+			note := func(head string) string {
+				seen = append(seen, version.FindStringSubmatch(head)[1])
+				if len(seen) == 4 {
+					return addHeaderLines("Connection: close")(head)
+				}
+				if !knowsOffer {
+					return strings.ReplaceAll(head, hop.HeaderOffer, "Backhand-Other")
+				}
+				return head
+			}
+			startSigningAgents(l, false, &interceptor{request: note, response: note}).SetSite(l.webSite("order www1"))
+			for range 3 {
+				if got, o := l.send(rawRequest("GET", "/")), l.outcome(); got.body != "www1" || o.Unproved > 0 {
+					t.Errorf("got %q, with %d unverified responses", got.body, o.Unproved)
+				}
+			}
+			if got := strings.Join(seen, " "); got != want {
+				t.Errorf("the messages have the versions %s, want %s", got, want)
+			}
+		})
+	}
 }

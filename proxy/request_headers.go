@@ -105,7 +105,7 @@ func (x *exchange) appendHopHeaders(b []byte, at *attempt) []byte {
 	b = hop.Info{Sender: x.h.cfg.Self, Farm: at.member.Farm, Client: x.client.Client, Proto: x.client.Proto}.Append(b)
 	hopValue := b[from:]
 	b, limit := at.appendLoadLimit(append(b, "\r\n"...))
-	return x.appendRouteLimits(x.appendHopProof(b, hopValue, limit), hopValue)
+	return x.appendRouteLimits(at.appendHopProof(b, hopValue, limit), hopValue)
 }
 
 // appendFramingHeaders appends the hop-by-hop and framing headers, and the final empty line.

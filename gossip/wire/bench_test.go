@@ -140,7 +140,7 @@ func BenchmarkRefuse(b *testing.B) {
 
 func BenchmarkAppendProof(b *testing.B) {
 	k := mustKeyring(b, "web", Enforce, keyOf(1))
-	c := requestClaim()
+	c := quick(requestClaim())
 	var buf []byte
 	b.ReportAllocs()
 	for b.Loop() {
@@ -150,7 +150,7 @@ func BenchmarkAppendProof(b *testing.B) {
 
 func BenchmarkCheckProof(b *testing.B) {
 	k := mustKeyring(b, "web", Enforce, keyOf(1))
-	c := requestClaim()
+	c := quick(requestClaim())
 	line := mustSign(b, k, c)
 	b.ReportAllocs()
 	for b.Loop() {

@@ -247,7 +247,8 @@
 // as salt, and these info strings:
 //
 //	backhand v1 beat        32 bytes: encrypts beats
-//	backhand v1 field       32 bytes: the MAC key for hop signatures
+//	backhand v1 field       32 bytes: the MAC key for hop signatures of version 1
+//	backhand v2 field       32 bytes: that for version 2
 //	backhand v1 memberlist  32 bytes: memberlist's encryption key
 //	backhand v1 channel     32 bytes: encrypts the channel between agents
 //	backhand v1 tls         32 bytes: the seed of the Ed25519 key for TLS between agents
@@ -263,11 +264,12 @@
 // With keys, the headers that agents add to a hop are signed by one more header, whose value
 // [Keyring.AppendProof] writes:
 //
-//	v1 <key> <boot> <sequence> <MAC>
+//	v<version> <key> <boot> <sequence> <MAC>
 //
 // The fields are separated by single spaces. The key number, and the boot and sequence numbers of
-// the sender's latest beat, are decimal without leading zeros. The MAC is the first 16 bytes of
-// HMAC-SHA256 in unpadded base64url (RFC 4648, section 5; 22 characters), computed over:
+// the sender's latest beat, are decimal without leading zeros. The MAC has 16 bytes, in unpadded
+// base64url (RFC 4648, section 5; 22 characters). In version 1, it is the beginning of the
+// HMAC-SHA256 of:
 //
 //	 0   1  1, the signature version
 //	 1   1  0 request, 1 response
@@ -285,6 +287,28 @@
 //
 // From offset 35 on, each value is preceded by its length in 4 bytes. Missing values, and the
 // headers of the other direction, have length 0.
+//
+// Version 2 is quick also on processors without instructions for SHA-256. Its MAC is the beginning
+// of the BLAKE2b-256 hash (RFC 7693) of:
+//
+//	 0  32  the MAC key
+//	32   1  0 request, 1 response
+//	33   1  key number
+//	34  16  the sender's node ID
+//	50      boot number and sequence number, as varints of [encoding/binary]
+//	        the six values from the method on, each preceded by its length as a varint
+//
+// Forgery is as hard in both versions. BLAKE2b is indifferentiable from a random oracle (Luykx,
+// Mennink and Neves, 2016), so a hash that begins with a secret of fixed length is a pseudorandom
+// function, and cannot be extended. Its keyed mode does the same, but pads the key to a block of its
+// own. A guess therefore succeeds with a probability of 2^-128. Both inputs encode the same values
+// unambiguously; the cluster name enters version 2 through its key. The keys of the versions are
+// independent, so a signature in one says nothing about the other, and an attacker gains nothing by
+// forcing either. Neither has state or a nonce, so the limits on replay below apply to both.
+//
+// The first request on a connection uses version 1 and offers version 2, which the connection then
+// uses once a response has had a valid signature in it. So an agent is never sent a version that it
+// does not know, even just after it has been replaced by another release.
 //
 // # What keys do not protect
 //

@@ -11,8 +11,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 
+	"golang.org/x/crypto/blake2b"
 	"golang.org/x/crypto/chacha20poly1305"
 
 	"backhand/gossip/node"
@@ -68,11 +68,11 @@ type Keyring struct {
 type derivedKeys struct {
 	id            uint8
 	beatCipher    cipher.AEAD
-	macKey        []byte
+	macKey        []byte // for signatures of version 1
+	quickMACKey   []byte // for version 2
 	memberlistKey []byte
 	channelKey    []byte
 	tlsSeed       []byte
-	signers       sync.Pool // of *signer
 }
 
 // NewKeyring returns a keyring for the named cluster, with at most [node.MaxKeys] distinctly
@@ -112,7 +112,7 @@ func NewKeyring(cluster string, keys []Key, mode Mode) (*Keyring, error) {
 // deriveKeys derives one subkey per purpose with HKDF-SHA256 (RFC 5869), using the cluster name as
 // the salt and the purpose as the info.
 func deriveKeys(key Key, cluster string) (*derivedKeys, node.KeyMark, error) {
-	var subkeys [6][]byte
+	var subkeys [7][]byte
 	for i, want := range [...]struct {
 		purpose string
 		size    int
@@ -123,6 +123,7 @@ func deriveKeys(key Key, cluster string) (*derivedKeys, node.KeyMark, error) {
 		{"backhand v1 mark", 4},
 		{"backhand v1 channel", chacha20poly1305.KeySize},
 		{"backhand v1 tls", ed25519.SeedSize},
+		{"backhand v2 field", blake2b.Size256},
 	} {
 		var err error
 		subkeys[i], err = hkdf.Key(sha256.New, key.Secret[:], []byte(cluster), want.purpose, want.size)
@@ -134,7 +135,10 @@ func deriveKeys(key Key, cluster string) (*derivedKeys, node.KeyMark, error) {
 	if err != nil {
 		return nil, node.KeyMark{}, err // only in FIPS 140-only mode, which lacks this cipher
 	}
-	rk := &derivedKeys{id: key.ID, beatCipher: beat, macKey: subkeys[1], memberlistKey: subkeys[2], channelKey: subkeys[4], tlsSeed: subkeys[5]}
+	rk := &derivedKeys{
+		id: key.ID, beatCipher: beat, macKey: subkeys[1], memberlistKey: subkeys[2], channelKey: subkeys[4],
+		tlsSeed: subkeys[5], quickMACKey: subkeys[6],
+	}
 	return rk, node.KeyMark{ID: key.ID, Mark: binary.BigEndian.Uint32(subkeys[3])}, nil
 }
 

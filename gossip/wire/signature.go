@@ -8,28 +8,26 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash"
 	"math"
 	"strconv"
 	"strings"
+
+	"golang.org/x/crypto/blake2b"
 
 	"backhand/gossip/node"
 )
 
 const (
-	signatureVersion = 1
-	macSize          = 16 // bytes of the MAC that are sent
-	encodedMACLen    = 22 // their length in base64
+	macSize       = 16 // bytes of the MAC that are sent
+	encodedMACLen = 22 // their length in base64
 	// maxSignatureLen allows 15 digits each for the boot and sequence numbers; see MaxCounter.
 	maxSignatureLen = len("v1 255 ") + 2*len("281474976710655 ") + encodedMACLen
-	// maxPooledInputSize is the largest MAC input buffer that is returned to the pool.
-	maxPooledInputSize = 16 << 10
 )
 
 // Signature errors, other than an unknown key.
 var (
 	errNoSignature        = errors.New("missing signature")
-	errMalformedSignature = errors.New("malformed signature: want one line: v1 key boot sequence mac")
+	errMalformedSignature = errors.New("malformed signature: want one line: version key boot sequence mac")
 	errInvalidSignature   = errors.New("invalid signature: the sender's key has a different secret, " +
 		"or the message was modified in transit")
 )
@@ -40,31 +38,32 @@ type Claim struct {
 	Response bool    // the headers belong to a response
 	Sender   node.ID // the agent that sends the request or the response
 
-	// Boot and Sequence identify the sender's latest beat. CheckProof takes them from the
-	// signature.
+	// Boot and Sequence identify the sender's latest beat, and Quick selects version 2 of the
+	// signature. CheckProof takes all three from the signature.
 	Boot, Sequence uint64
+	Quick          bool
 
 	Method, Target []byte // from the hop's request line; also set for a response
 	Hop, Limit     []byte // values of the request's Backhand-* headers
 	Load, Refused  []byte // values of the response's Backhand-* headers
 }
 
-// AppendProof appends the signature of c to dst: "v1", the key number, boot, sequence and MAC,
+// AppendProof appends the signature of c to dst: the version, key number, boot, sequence and MAC,
 // separated by spaces. It appends nothing if [Keyring.Sealing] is 0.
 func (k *Keyring) AppendProof(dst []byte, c *Claim) []byte {
 	if k.Sealing() == 0 {
 		return dst
 	}
-	dst = append(dst, "v1 "...)
+	dst = append(dst, 'v', '1'+bitIf(c.Quick, 1), ' ')
 	dst = append(strconv.AppendUint(dst, uint64(k.primary.id), 10), ' ')
 	dst = append(strconv.AppendUint(dst, c.Boot, 10), ' ')
 	dst = append(strconv.AppendUint(dst, c.Sequence, 10), ' ')
-	mac := k.primary.computeMAC(k.cluster, c.Boot, c.Sequence, c)
+	mac := k.primary.computeMAC(k.cluster, signature{isQuick: c.Quick, boot: c.Boot, sequence: c.Sequence}, c)
 	return append(dst, mac[:]...)
 }
 
-// CheckProof verifies that line is a signature of c, ignoring c.Boot and c.Sequence. It returns the
-// signed boot and sequence numbers, whose freshness the caller must check.
+// CheckProof verifies that line is a signature of c, in either version. It returns the signed boot
+// and sequence numbers, whose freshness the caller must check.
 func (k *Keyring) CheckProof(line string, c *Claim) (boot, sequence uint64, err error) {
 	if line == "" {
 		return 0, 0, errNoSignature
@@ -77,7 +76,7 @@ func (k *Keyring) CheckProof(line string, c *Claim) (boot, sequence uint64, err 
 	if key == nil {
 		return 0, 0, fmt.Errorf("signed with key %d, which this agent does not have", p.key)
 	}
-	want := key.computeMAC(k.cluster, p.boot, p.sequence, c)
+	want := key.computeMAC(k.cluster, p, c)
 	if subtle.ConstantTimeCompare(want[:], []byte(p.mac)) != 1 {
 		return 0, 0, errInvalidSignature
 	}
@@ -86,6 +85,7 @@ func (k *Keyring) CheckProof(line string, c *Claim) (boot, sequence uint64, err 
 
 // signature is a parsed signature header.
 type signature struct {
+	isQuick        bool
 	key            uint8
 	boot, sequence uint64
 	mac            string
@@ -101,11 +101,11 @@ func parseSignature(line string) (p signature, ok bool) {
 	boot, rest, _ := strings.Cut(rest, " ")
 	sequence, mac, _ := strings.Cut(rest, " ")
 	number, ok1 := parseCanonicalUint(key, math.MaxUint8)
-	p.key, p.mac = uint8(number), mac
+	p.isQuick, p.key, p.mac = version == "v2", uint8(number), mac
 	var ok2, ok3 bool
 	p.boot, ok2 = parseCanonicalUint(boot, MaxCounter-1)
 	p.sequence, ok3 = parseCanonicalUint(sequence, MaxCounter-1)
-	return p, version == "v1" && ok1 && ok2 && ok3 && p.key != 0 && len(mac) == encodedMACLen
+	return p, (p.isQuick || version == "v1") && ok1 && ok2 && ok3 && p.key != 0 && len(mac) == encodedMACLen
 }
 
 // parseCanonicalUint parses a decimal number of at most limit, without a sign or leading zeros.
@@ -114,39 +114,44 @@ func parseCanonicalUint(s string, limit uint64) (uint64, bool) {
 	return n, err == nil && n <= limit && (s[0] != '0' || len(s) == 1)
 }
 
-// signer holds the reusable state for computing a MAC. It is not safe for concurrent use.
-type signer struct {
-	mac   hash.Hash
-	input []byte
-	sum   [sha256.Size]byte
-}
-
-// computeMAC returns the base64-encoded MAC of a claim.
-func (k *derivedKeys) computeMAC(cluster string, boot, sequence uint64, c *Claim) (text [encodedMACLen]byte) {
-	p, ok := k.signers.Get().(*signer)
-	if !ok {
-		p = &signer{mac: hmac.New(sha256.New, k.macKey)}
+// computeMAC returns the base64-encoded MAC of a claim, for the version and the beat in p.
+func (k *derivedKeys) computeMAC(cluster string, p signature, c *Claim) (text [encodedMACLen]byte) {
+	var sum [blake2b.Size256]byte
+	if p.isQuick {
+		sum = k.sumV2(p, c)
+	} else {
+		sum = k.sumV1(cluster, p, c)
 	}
-	p.input = appendClaim(p.input[:0], cluster, k.id, boot, sequence, c)
-	p.mac.Reset()
-	_, _ = p.mac.Write(p.input) // never fails: see package hash
-	base64.RawURLEncoding.Encode(text[:], p.mac.Sum(p.sum[:0])[:macSize])
-	if cap(p.input) <= maxPooledInputSize {
-		k.signers.Put(p)
-	}
+	base64.RawURLEncoding.Encode(text[:], sum[:macSize])
 	return text
 }
 
-// appendClaim appends the MAC's input. Length prefixes make the encoding unambiguous.
-func appendClaim(b []byte, cluster string, key uint8, boot, sequence uint64, c *Claim) []byte {
+// values returns the parts of variable length, in the order in which they are signed.
+func (c *Claim) values() [6][]byte {
+	return [...][]byte{c.Method, c.Target, c.Hop, c.Limit, c.Load, c.Refused}
+}
+
+// sumV2 hashes the key and the claim. The input is dense, because each 128 bytes cost one round of
+// compression: a usual request takes two, and its response one.
+func (k *derivedKeys) sumV2(p signature, c *Claim) [blake2b.Size256]byte {
+	b := append(make([]byte, 0, 4*blake2b.BlockSize), k.quickMACKey...)
+	b = append(append(b, bitIf(c.Response, 1), k.id), c.Sender[:]...)
+	b = binary.AppendUvarint(binary.AppendUvarint(b, p.boot), p.sequence)
+	for _, v := range c.values() {
+		b = append(binary.AppendUvarint(b, uint64(len(v))), v...)
+	}
+	return blake2b.Sum256(b)
+}
+
+func (k *derivedKeys) sumV1(cluster string, p signature, c *Claim) [sha256.Size]byte {
 	be := binary.BigEndian
-	b = append(b, signatureVersion, bitIf(c.Response, 1), key)
-	b = append(b, c.Sender[:]...)
-	b = be.AppendUint64(b, boot)
-	b = be.AppendUint64(b, sequence)
+	b := append(make([]byte, 0, 256), 1, bitIf(c.Response, 1), k.id)
+	b = be.AppendUint64(be.AppendUint64(append(b, c.Sender[:]...), p.boot), p.sequence)
 	b = append(be.AppendUint32(b, uint32(len(cluster))), cluster...)
-	for _, v := range [...][]byte{c.Method, c.Target, c.Hop, c.Limit, c.Load, c.Refused} {
+	for _, v := range c.values() {
 		b = append(be.AppendUint32(b, uint32(len(v))), v...)
 	}
-	return b
+	mac := hmac.New(sha256.New, k.macKey)
+	_, _ = mac.Write(b) // never fails: see package hash
+	return [sha256.Size]byte(mac.Sum(b[:0]))
 }

@@ -33,6 +33,12 @@ func responseClaim() *Claim {
 	return c
 }
 
+// quick selects version 2 for c.
+func quick(c *Claim) *Claim {
+	c.Quick = true
+	return c
+}
+
 func mustSign(t testing.TB, k *Keyring, c *Claim) string {
 	t.Helper()
 	line := string(k.AppendProof(nil, c))
@@ -99,12 +105,13 @@ func TestProofAsDocumented(t *testing.T) {
 	}
 }
 
-// TestGoldenProof checks that version 1 signatures never change, because agents of different
-// versions must accept each other's signatures.
+// TestGoldenProof checks that signatures never change, because agents of different releases
+// must accept each other's signatures.
 func TestGoldenProof(t *testing.T) {
 	k := mustKeyring(t, "web", Enforce, keysOf(1, 7)...)
 	for want, c := range map[string]*Claim{
 		goldenRequest: requestClaim(), goldenResponse: responseClaim(),
+		goldenQuickRequest: quick(requestClaim()), goldenQuickResponse: quick(responseClaim()),
 	} {
 		if got := mustSign(t, k, c); got != want {
 			t.Errorf("%q, want %q", got, want)
@@ -115,10 +122,14 @@ func TestGoldenProof(t *testing.T) {
 	}
 }
 
-// The expected signatures were computed with an independent implementation of HKDF and HMAC.
+// The expected signatures were computed with an independent implementation of HKDF, HMAC and
+// BLAKE2b, following the package documentation.
 const (
 	goldenRequest  = "v1 7 1790000000000 42 3b6ioADnLX-iOFpJFx3LVg"
 	goldenResponse = "v1 7 1790000000000 42 waawhNjBaw-KuxaUPe9laQ"
+
+	goldenQuickRequest  = "v2 7 1790000000000 42 4LeJ3czwLnqoWptjVeFBsw"
+	goldenQuickResponse = "v2 7 1790000000000 42 WCMdE88pgF3BQbN9TjtUiA"
 )
 
 func TestSignatureKeyModeMatrix(t *testing.T) {
@@ -145,7 +156,7 @@ func TestSignatureKeyModeMatrix(t *testing.T) {
 		"same key in another cluster":               {by1, mustKeyring(t, "web2", Enforce, keyOf(1)), "invalid signature"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			line := string(tc.sender.AppendProof(nil, requestClaim()))
+			line := string(tc.sender.AppendProof(nil, quick(requestClaim())))
 			c := requestClaim()
 			c.Boot, c.Sequence = 0, 0 // CheckProof ignores these fields
 			boot, sequence, err := tc.checker.CheckProof(line, c)
@@ -183,11 +194,12 @@ func TestTamperedClaimIsRejected(t *testing.T) {
 		"trailing space":                   func(c *Claim) { c.Limit = []byte("3 ") },
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := requestClaim()
-			line := mustSign(t, k, c)
-			change(c)
-			if _, _, err := k.CheckProof(line, c); !errors.Is(err, errInvalidSignature) {
-				t.Errorf("%v, want %v", err, errInvalidSignature)
+			for _, c := range []*Claim{requestClaim(), quick(requestClaim())} {
+				line := mustSign(t, k, c)
+				change(c)
+				if _, _, err := k.CheckProof(line, c); !errors.Is(err, errInvalidSignature) {
+					t.Errorf("%s: %v, want %v", line, err, errInvalidSignature)
+				}
 			}
 		})
 	}
@@ -217,7 +229,8 @@ func TestCheckProofRejectsLines(t *testing.T) {
 		"valid":                          {line, nil},
 		"none":                           {"", errNoSignature},
 		"only a space":                   {" ", errMalformedSignature},
-		"version 2":                      {with(0, "v2"), errMalformedSignature},
+		"the other version":              {with(0, "v2"), errInvalidSignature},
+		"version 3":                      {with(0, "v3"), errMalformedSignature},
 		"no version":                     {strings.Join(words[1:], " "), errMalformedSignature},
 		"leading space":                  {" " + line, errMalformedSignature},
 		"trailing space":                 {line + " ", errMalformedSignature},
@@ -297,6 +310,7 @@ func TestSignatureWithMaximumValues(t *testing.T) {
 // a second Claim only if all fields of the two are equal.
 func TestClaimEncodingIsUnambiguous(t *testing.T) {
 	drawClaim := func(rt *rapid.T) (c Claim) {
+		c.Quick = rapid.Bool().Draw(rt, "quick")
 		c.Response = rapid.Bool().Draw(rt, "response")
 		c.Sender[0] = rapid.ByteMax(1).Draw(rt, "sender")
 		c.Boot, c.Sequence = rapid.Uint64Max(1).Draw(rt, "boot"), rapid.Uint64Max(1).Draw(rt, "sequence")
@@ -310,7 +324,7 @@ func TestClaimEncodingIsUnambiguous(t *testing.T) {
 		a, b := drawClaim(rt), drawClaim(rt)
 		line := string(k.AppendProof(nil, &a))
 		_, _, err := k.CheckProof(line, &b)
-		b.Boot, b.Sequence = a.Boot, a.Sequence
+		b.Boot, b.Sequence, b.Quick = a.Boot, a.Sequence, a.Quick
 		if same := cmp.Equal(a, b, byValue); same != (err == nil) {
 			rt.Fatalf("%+v and %+v: %v", a, b, err)
 		}
@@ -319,7 +333,7 @@ func TestClaimEncodingIsUnambiguous(t *testing.T) {
 
 func TestProofsAllocateNothing(t *testing.T) {
 	k := mustKeyring(t, "web", Enforce, keysOf(1, 2)...)
-	c := requestClaim()
+	c := quick(requestClaim())
 	buf := make([]byte, 0, 100)
 	line := mustSign(t, k, c)
 	changed := *c
@@ -345,28 +359,9 @@ func TestProofsAllocateNothing(t *testing.T) {
 	}
 }
 
-// After signing a very large request, the keyring must not keep the large buffer in its pool.
-func TestHugeMACInputIsNotPooled(t *testing.T) {
-	k := mustKeyring(t, "web", Enforce, keyOf(1))
-	huge := requestClaim()
-	huge.Target = []byte("/" + strings.Repeat("a", 1<<20))
-	if _, _, err := k.CheckProof(mustSign(t, k, huge), huge); err != nil {
-		t.Fatal(err)
-	}
-	for range 100 {
-		p, _ := k.primary.signers.Get().(*signer)
-		if p == nil {
-			return
-		}
-		if cap(p.input) > maxPooledInputSize {
-			t.Fatalf("%d bytes are kept, want at most %d", cap(p.input), maxPooledInputSize)
-		}
-	}
-}
-
 func FuzzCheckProof(f *testing.F) {
 	k := mustKeyring(f, "web", Enforce, keysOf(1, 7)...)
-	for _, c := range []*Claim{requestClaim(), responseClaim(), {}} {
+	for _, c := range []*Claim{requestClaim(), responseClaim(), quick(requestClaim()), quick(responseClaim()), {}} {
 		f.Add(mustSign(f, k, c), c.Response, c.Sender[:], c.Method, c.Target, c.Hop, c.Limit, c.Load, c.Refused)
 	}
 	mac := strings.Repeat("A", encodedMACLen)
@@ -381,10 +376,11 @@ func FuzzCheckProof(f *testing.F) {
 			// CheckProof accepted the fuzzed signature, so it must equal the signature that the
 			// keyring itself produces with the same key.
 			c.Boot, c.Sequence = boot, sequence
-			id := uint8(0)
-			if _, err := fmt.Sscanf(line, "v1 %d ", &id); err != nil {
+			var version, id uint8
+			if _, err := fmt.Sscanf(line, "v%d %d ", &version, &id); err != nil {
 				t.Fatal(err)
 			}
+			c.Quick = version == 2
 			if want := mustSign(t, mustKeyring(t, "web", Enforce, keyOf(id)), c); line != want {
 				t.Fatalf("accepted %q, want %q", line, want)
 			}

@@ -3,6 +3,7 @@
 package hop
 
 import (
+	"bytes"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -81,6 +82,13 @@ const HeaderConnections = "Backhand-Connections"
 // ignored.
 const HeaderProof = "Backhand-Proof"
 
+// HeaderOffer, with the value "v2", asks for a response with that version of the signature, which is
+// quicker. Both versions are equally strong, so the header is not signed.
+const HeaderOffer = "Backhand-Offer"
+
+// IsQuickProof reports whether a value of HeaderProof has version 2.
+func IsQuickProof(line []byte) bool { return bytes.HasPrefix(line, []byte("v2 ")) }
+
 // MaxProofLen is twice the length of a current signature, in bytes.
 const MaxProofLen = 128
 
@@ -140,7 +148,7 @@ func ParseInfo(line string) (Info, error) {
 		return Info{}, fmt.Errorf("client %v has a zone or is an IPv4-mapped IPv6 address", h.Client)
 	}
 	var canonical [64]byte // an IPv4 address has only one spelling
-	if strings.ToLower(sender) != sender || (addr.Is6() && string(addr.AppendTo(canonical[:0])) != client) {
+	if string(hex.AppendEncode(canonical[:0], id[:])) != sender || (addr.Is6() && string(addr.AppendTo(canonical[:0])) != client) {
 		return Info{}, ErrMalformed
 	}
 	return h, nil

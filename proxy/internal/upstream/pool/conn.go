@@ -18,6 +18,7 @@ type Conn struct {
 	idleSince       time.Time
 	sentProxyHeader bool         // it started with a PROXY header, so it serves only one client
 	Pin             *Pin         // non-nil if authentication has pinned it to a client
+	QuickProofs     bool         // the agent at its other end has signed with version 2
 	serverName      string       // see ConnRequest.ServerName
 	resolved        ResolvedAddr // set if the member has a host name; zero for a stream
 	arrival         *arrival     // nil if the server's workers are not watched
