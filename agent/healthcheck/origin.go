@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"backhand/gossip/node"
+	"backhand/gossip/pace"
 )
 
 // Config configures the health checks of an origin.
@@ -233,7 +234,7 @@ func (o *Origin) Run(ctx context.Context, interval time.Duration, changed func()
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	for {
-		began := time.Now()
+		idleUntil := time.Now().Add(pace.TowardTick(o.cfg.IdleInterval))
 		o.probeAndWarn(ctx, interval)
 		if o.isThrottled.Load() && !o.awaitRateLimit(ctx) {
 			return
@@ -246,11 +247,12 @@ func (o *Origin) Run(ctx context.Context, interval time.Duration, changed func()
 		case <-ctx.Done():
 			return
 		case <-tick.C:
+			tick.Reset(pace.TowardTick(interval))
 		case <-retry:
 		case <-o.connectFailed:
 		}
 		if o.cfg.IdleInterval > interval && o.isPassing() {
-			if !o.awaitDoubt(ctx, tick.C, began.Add(o.cfg.IdleInterval)) {
+			if !o.awaitDoubt(ctx, tick.C, idleUntil) {
 				return
 			}
 			tick.Reset(interval)

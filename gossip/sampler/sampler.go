@@ -66,6 +66,7 @@ type reading struct {
 	memTotal, memAvailable uint64 // for the whole machine
 	limits                 limits
 	limitsAt               time.Time // when limits was read
+	slowAt                 time.Time // likewise for load, pressure and memory
 	takenAt                time.Time
 	systemdUnit            systemdUnit
 	allowedCPUs            []int
@@ -155,29 +156,35 @@ func (r *reading) idleFractionSince(from procfs.CPUStat, previous float64) float
 	return previous
 }
 
-// readAll reads all metrics. The error names those that could not be read.
+// While restingIdle of its CPU time is idle, a host's load, pressure and memory hardly change, and
+// are read once per restingInterval. Each file of procfs that is opened wakes a second thread.
+const restingIdle, restingInterval = 0.9, 5 * time.Second
+
+// readAll reads the metrics that are due. The error names those that could not be read.
 func (h *Host) readAll(last reading, now time.Time) (r reading, err error) {
 	r = last
 	r.takenAt = now
 	r.allowedCPUs = h.syscalls.allowedCPUs()
-	for _, part := range []struct {
-		name string
-		read func(*reading) error
-	}{
-		{"load", h.readLoad},
-		{"CPU time", h.readCPU},
-		{"CPU pressure", h.readPressure},
-		{"memory", h.readMemory},
-		{"cgroup limits", h.readLimits},
-	} {
-		partErr := part.read(&r)
-		switch {
+	read := func(name string, readPart func(*reading) error) {
+		switch partErr := readPart(&r); {
 		case partErr == nil:
 		case err == nil:
-			err = fmt.Errorf("%s of this host: %w", part.name, partErr)
+			err = fmt.Errorf("%s of this host: %w", name, partErr)
 		default:
-			err = fmt.Errorf("%w; %s: %w", err, part.name, partErr)
+			err = fmt.Errorf("%w; %s: %w", err, name, partErr)
 		}
+	}
+	read("CPU time", h.readCPU)
+	isIdle := err == nil && min(last.stats.CPUIdle, r.idleFractionSince(last.cpuTimes, 1)) >= restingIdle
+	if !isIdle || last.slowAt.IsZero() || now.Sub(last.slowAt).Abs() >= restingInterval {
+		read("load", h.readLoad)
+		read("CPU pressure", h.readPressure)
+		read("memory", h.readMemory)
+		r.slowAt = now
+	}
+	read("cgroup limits", h.readLimits)
+	if err != nil {
+		r.slowAt = time.Time{} // the next sample must report the error too
 	}
 	r.applyLimits(len(r.allowedCPUs))
 	return r, err

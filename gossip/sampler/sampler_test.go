@@ -386,3 +386,20 @@ func (h *Host) Capacity() float64 {
 	defer h.mu.Unlock()
 	return h.last.capacity
 }
+
+// An idle host's memory is read less often, and a busy one's for each sample.
+func TestIdleHostRests(t *testing.T) {
+	for _, c := range []struct {
+		idle      float64
+		after     time.Duration
+		wantFresh bool
+	}{{0.95, time.Second, false}, {0.95, restingInterval, true}, {0.85, time.Second, true}} {
+		h := newHost(t, "idle", "absent", 4)
+		want, _ := h.Sample(start)
+		h.last.stats.CPUIdle, h.last.memAvailable = c.idle, 1
+		got, err := h.Sample(start.Add(c.after))
+		if isFresh := got.MemAvailable == want.MemAvailable; err != nil || isFresh != c.wantFresh {
+			t.Errorf("%+v: %d bytes are available, error %v", c, got.MemAvailable, err)
+		}
+	}
+}

@@ -278,7 +278,7 @@ func equalServeConfig(a, b config.Serve) bool {
 // protocol, it sends a version 2 LOCAL header. Version 1 has only UNKNOWN for this, which Apache
 // rejects, so there the header names the agent as the client.
 func Dialer(r config.ConnSettings, server *url.URL, cache *dnscache.Cache) dnscache.NetDial {
-	dial := cache.WrapDialer(new(net.Dialer))
+	dial := cache.WrapDialer(&net.Dialer{KeepAlive: -1}) // saves four system calls for each check
 	if r.SendProxy == 0 {
 		return dial
 	}
