@@ -30,7 +30,7 @@ func (x *exchange) addLoadHeader() {
 	}
 	x.addConnectionsHeader(o)
 	load := x.originLoad(o)
-	if _, current := x.req.Lookup(hop.HeaderKind); !current {
+	if !x.req.Has(h1.BackhandKind) {
 		load = o.Meter.Load(x.now) // the front does not judge health
 	}
 	x.loadBuf = hop.AppendLoad(x.loadBuf, load)

@@ -126,19 +126,14 @@ func (k *derivedKeys) computeMAC(cluster string, p signature, c *Claim) (text [e
 	return text
 }
 
-// values returns the parts of variable length, in the order in which they are signed.
-func (c *Claim) values() [6][]byte {
-	return [...][]byte{c.Method, c.Target, c.Hop, c.Limit, c.Load, c.Refused}
-}
-
 // sumV2 hashes the key and the claim. The input is dense, because each 128 bytes cost one round of
 // compression: a usual request takes two, and its response one.
 func (k *derivedKeys) sumV2(p signature, c *Claim) [blake2b.Size256]byte {
 	b := append(make([]byte, 0, 4*blake2b.BlockSize), k.quickMACKey...)
 	b = append(append(b, bitIf(c.Response, 1), k.id), c.Sender[:]...)
 	b = binary.AppendUvarint(binary.AppendUvarint(b, p.boot), p.sequence)
-	for _, v := range c.values() {
-		b = append(binary.AppendUvarint(b, uint64(len(v))), v...)
+	for _, v := range [...]*[]byte{&c.Method, &c.Target, &c.Hop, &c.Limit, &c.Load, &c.Refused} {
+		b = append(binary.AppendUvarint(b, uint64(len(*v))), *v...)
 	}
 	return blake2b.Sum256(b)
 }
@@ -148,7 +143,7 @@ func (k *derivedKeys) sumV1(cluster string, p signature, c *Claim) [sha256.Size]
 	b := append(make([]byte, 0, 256), 1, bitIf(c.Response, 1), k.id)
 	b = be.AppendUint64(be.AppendUint64(append(b, c.Sender[:]...), p.boot), p.sequence)
 	b = append(be.AppendUint32(b, uint32(len(cluster))), cluster...)
-	for _, v := range c.values() {
+	for _, v := range [...][]byte{c.Method, c.Target, c.Hop, c.Limit, c.Load, c.Refused} {
 		b = append(be.AppendUint32(b, uint32(len(v))), v...)
 	}
 	mac := hmac.New(sha256.New, k.macKey)

@@ -74,6 +74,7 @@ const (
 	ContentLocation
 	Refresh
 	BackhandID
+	BackhandKind
 
 	numIDs
 )
@@ -117,6 +118,7 @@ var knownHeaders = [numIDs]struct {
 	BackhandRefused: {"Backhand-Refused", backhandHeader | notInTrailers},
 	BackhandProof:   {"Backhand-Proof", backhandHeader | notInTrailers},
 	BackhandID:      {"Backhand-Id", backhandHeader | notInTrailers},
+	BackhandKind:    {"Backhand-Kind", backhandHeader | notInTrailers},
 	BackhandOther:   {"", backhandHeader | notInTrailers},
 
 	Forwarded:       {"Forwarded", forwardingHeader | notInTrailers},
