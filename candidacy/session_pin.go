@@ -122,6 +122,9 @@ func (r *Request) isKnown(value string) bool {
 // has none because its cluster or farm was renamed. A token in lower case is not a copy, and so is
 // newer than the pins.
 func (c *stickyCookie) findPin(req *Request) (best pin) {
+	if !req.hasPinLikeCookie() && c.name == defaultCookieName {
+		return pin{}
+	}
 	pins := req.pins()
 	if req.foundFor == c {
 		return req.found

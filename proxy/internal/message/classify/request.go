@@ -64,7 +64,7 @@ func Of(req *h1.Request, urlPath string) Request {
 func readFetchHeaders(req *h1.Request) (destination, mode string) {
 	for i := range req.Fields {
 		f := &req.Fields[i]
-		if len(f.Name) != len("Sec-Fetch-Dest") {
+		if f.ID != h1.Unknown || len(f.Name) != len("Sec-Fetch-Dest") {
 			continue
 		}
 		if headers.EqualFold(f.Name, "Sec-Fetch-Dest") {
