@@ -97,3 +97,17 @@ func TestShellCompletion(t *testing.T) {
 		}
 	}
 }
+
+func TestHelpFitsOnAScreen(t *testing.T) {
+	var screen strings.Builder
+	helpPrinter{&screen, 80}.printOverview(false)
+	if lines := strings.Count(screen.String(), "\n"); lines > 23 || !strings.Contains(screen.String(), "--all") {
+		t.Errorf("the help has %d lines, and must leave one for the prompt and name --all:\n%s", lines, &screen)
+	}
+	_, all, _ := runBackhand(t, "--help", "--all")
+	for _, name := range commandNames() {
+		if !strings.Contains(all, "\n  "+name+" ") {
+			t.Errorf("help --all lacks %s", name)
+		}
+	}
+}

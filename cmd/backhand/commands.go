@@ -8,16 +8,23 @@ type commandGroup struct {
 	commands []*cli.Command
 }
 
+// overviewGroups is how many of the groups the help shows without --all. They fit on one screen.
+const overviewGroups = 2
+
 // commandGroups lists all commands. The help, man pages, shell completion and
 // contrib/docs/reference/commands.md are generated from these definitions.
 func commandGroups() []commandGroup {
 	return []commandGroup{
-		{"Daily use", []*cli.Command{
+		{"Getting started", []*cli.Command{
+			demoCommand(),
+			setupCommand(),
 			statusCommand(),
+		}},
+		{"Daily use", []*cli.Command{
 			errorsCommand(),
 			topCommand(),
 			historyCommand(),
-			eventsCommand(),
+			doctorCommand(),
 			applyCommand(),
 			deployCommand(),
 			rollbackCommand(),
@@ -25,14 +32,11 @@ func commandGroups() []commandGroup {
 			drainCommand(),
 			undrainCommand(),
 			banCommand(),
-			unbanCommand(),
-			reloadCommand(),
 		}},
-		{"Getting started", []*cli.Command{
-			demoCommand(),
-			setupCommand(),
-			convertCommand(),
+		{"Configuring a host", []*cli.Command{
 			checkCommand(),
+			reloadCommand(),
+			convertCommand(),
 			keygenCommand(),
 		}},
 		{"Running", []*cli.Command{
@@ -42,8 +46,9 @@ func commandGroups() []commandGroup {
 			assistCommand(),
 		}},
 		{"Diagnosing and maintaining a cluster", []*cli.Command{
-			doctorCommand(),
+			eventsCommand(),
 			explainCommand(),
+			unbanCommand(),
 			splitCommand(),
 			forgetCommand(),
 			upgradeCommand(),

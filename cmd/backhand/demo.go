@@ -11,7 +11,7 @@ import (
 
 func demoCommand() *cli.Command {
 	return &cli.Command{
-		Name: "demo", Usage: "run a demo cluster on loopback, without root or a configuration file",
+		Name: "demo", Usage: "run a cluster on loopback, without root or a configuration file",
 		Description: "Runs a front, four web servers and a database host. They find each other by " +
 			"multicast on loopback, or else by unicast. In the first 80 seconds, a server joins, a batch " +
 			"job starts on another, a third crashes, multicast stops, and a backup slows the database. " +

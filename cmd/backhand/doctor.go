@@ -34,7 +34,7 @@ const (
 
 func doctorCommand() *cli.Command {
 	return &cli.Command{
-		Name: "doctor", Usage: "diagnose why beats (heartbeats) or a request fail, and suggest fixes",
+		Name: "doctor", Usage: "diagnose why heartbeats or a request fail, and suggest fixes",
 		ArgsUsage: "[URL]",
 		Description: "Without a URL, sends and receives beats for a few seconds and queries the peers " +
 			"that it finds. Prints one line for each step on the path of a beat: ok, FAIL, note, or " +

@@ -32,10 +32,11 @@ func helpCommand() *cli.Command {
 	return &cli.Command{
 		Name: "help", Aliases: []string{"h"},
 		Usage: "list the commands, or show help for one", ArgsUsage: "[COMMAND]",
+		Flags: []cli.Flag{&cli.BoolFlag{Name: "all", Usage: "list all commands, and not only the usual ones"}},
 		Action: withArgs(0, 1, func(c *cli.Context) error {
 			h := helpPrinter{c.App.Writer, min(cmp.Or(terminalWidth(c.App.Writer), defaultHelpWidth), maxHelpWidth)}
 			if !c.Args().Present() {
-				h.printOverview()
+				h.printOverview(c.Bool("all"))
 				return nil
 			}
 			cmd, err := findCommand(c.Args().First())
@@ -53,16 +54,21 @@ type helpPrinter struct {
 	width int
 }
 
-func (h helpPrinter) printOverview() {
+func (h helpPrinter) printOverview(all bool) {
 	h.printWrapped("", "backhand: "+programSummary)
-	fmt.Fprint(h.w, "\nUsage: backhand COMMAND [FLAGS] [ARGUMENTS]\n")
-	for _, t := range commandGroups() {
+	fmt.Fprint(h.w, "Usage: backhand COMMAND [FLAGS] [ARGUMENTS]\n")
+	groups, description := commandGroups(), programDescription
+	if !all {
+		groups = groups[:overviewGroups]
+		description = "Run 'backhand COMMAND -h' for help on a command, and 'backhand help --all' for the other commands."
+	}
+	for _, t := range groups {
 		fmt.Fprintf(h.w, "\n%s:\n", t.title)
 		for _, cmd := range t.commands {
 			h.printWrapped(fmt.Sprintf("  %-12s ", cmd.Name), cmd.Usage)
 		}
 	}
-	h.printDescription(programDescription)
+	h.printDescription(description)
 }
 
 func (h helpPrinter) printCommand(cmd *cli.Command) {

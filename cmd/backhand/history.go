@@ -10,7 +10,7 @@ import (
 
 func historyCommand() *cli.Command {
 	return &cli.Command{
-		Name: "history", ArgsUsage: "[SITE]", Usage: "tell when the sites were slow and why, and whether they would survive the loss of a host",
+		Name: "history", ArgsUsage: "[SITE]", Usage: "tell when and why the sites were slow, and what room is left",
 		Description: "Prints the status page's timeline as text. Every agent keeps each minute for two " +
 			"weeks, and each hour for a year. SITE is a host name or a farm.",
 		Flags: agentClientFlags(

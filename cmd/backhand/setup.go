@@ -25,7 +25,7 @@ import (
 
 func setupCommand() *cli.Command {
 	return &cli.Command{
-		Name: "setup", Usage: "write this host's first configuration file, or add a site or a host",
+		Name: "setup", Usage: "write this host's configuration file, or add a site or a host",
 		Description: "Writes a short configuration file and a key, runs 'backhand check' and " +
 			"'backhand doctor', and prints the commands for the other hosts. In a terminal it " +
 			"asks for the host's role, unless you give --balancer, --origin, --server, " +

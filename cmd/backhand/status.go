@@ -16,7 +16,7 @@ import (
 
 func statusCommand() *cli.Command {
 	return &cli.Command{
-		Name: "status", Usage: "show request health and the cluster as the running agent sees it",
+		Name: "status", Usage: "show whether visitors are served, and the state of each host",
 		Description: "The output begins with the summary from the status page. It fits 100 columns, " +
 			"and a healthy cluster fits on a screen. With --watch, " +
 			"each member has a timeline with one character per second: a bar for its load, - if " +

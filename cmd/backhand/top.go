@@ -26,7 +26,7 @@ const (
 
 func topCommand() *cli.Command {
 	return &cli.Command{
-		Name: "top", ArgsUsage: "[SITE]", Usage: "show where the servers' time goes, the leading paths and clients, or the open requests",
+		Name: "top", ArgsUsage: "[SITE]", Usage: "show where the servers' time goes, and whose requests take it",
 		Description: "Lists each kind of page with its share of the servers' time. SITE is a host name or a farm. " +
 			"The lists that --all adds cover up to five whole minutes, and are sums over all fronts; other hosts answer only if keys " +
 			"are enforced. Their latency is the time to the response headers, and streams have none. " +
