@@ -14,9 +14,9 @@
 // carry values that change slowly. Each front (load balancer) learns the current load from its own
 // responses, because shared data makes all fronts choose the same member (herding).
 //
-// A host that is both front and member does not prefer itself. In a simulation (24 hosts, five of
-// them slow, 50 to 85% load), serving locally while a slot was free raised mean latency by 7 to
-// 18%, because slow hosts kept requests. It saved 0.8 ms only with equal, half-idle hosts.
+// A host that is both front and member keeps a request only if a hop would gain nothing; see
+// staysLocal. In a simulation (24 hosts, five of them slow, 50 to 85% load), serving locally whenever
+// a slot was free raised mean latency by 7 to 18%, because slow hosts kept requests.
 //
 // A program that embeds the agent registers its own functions with [Registry.Add], and
 // candidacytest.Check verifies the contract of [Func]. contrib/docs/internals/development.md has the

@@ -29,8 +29,8 @@
 //
 // Overload: activity.go and endpoint.go tell work from long polls and streams, and reputation.go
 // tells visitors from crawlers. overload.go gives both to the origin's meter, which sets the limit
-// and orders the queue (see package node). overdue.go and hangs.go notice requests that take too
-// long. copies*.go send a saved page instead of an error or a wait.
+// and orders the queue (see package admit). lateness.go, overdue.go and hangs.go notice requests
+// that take too long. copies*.go send a saved page instead of an error or a wait.
 //
 // Other agents: hop*.go cover the trust, signatures, TLS and load reports of a hop, and
 // member_reason.go its errors. loop.go stops a request that keeps returning.

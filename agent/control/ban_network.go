@@ -35,9 +35,8 @@ func ParseBanNetwork(text string) (netip.Prefix, error) {
 	return p, nil
 }
 
-const minBits4 = 16
-
-const minBits6 = 32
+// The shortest prefixes that can be banned. A /32 is the usual allocation of an IPv6 provider.
+const minBits4, minBits6 = 16, 32
 
 var nat64 = netip.MustParsePrefix("64:ff9b::/96")
 

@@ -8,8 +8,6 @@ import (
 	"backhand/agent/control"
 )
 
-// The shortest prefixes that can be banned. A /32 is the usual allocation of an IPv6 provider.
-
 // Format returns the text from which [control.ParseBanNetwork] gets p. It omits the length of an IPv4 address.
 func Format(p netip.Prefix) string {
 	if p.Addr().Is4() {
