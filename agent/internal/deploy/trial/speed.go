@@ -18,8 +18,10 @@ import (
 // hosts do not matter. Whatever else has changed must not explain the difference:
 //
 //   - The hosts with the old release show how much slower everything has become meanwhile.
-//   - A host that gets more requests than before is allowed the delay of its queue.
-//   - On a host that lacks CPUs or workers, a page must also take more of their time.
+//   - A host that gets more requests than before is allowed the delay of its queue. Its quickest
+//     pages, which have found no queue, must be slower too.
+//   - On a host whose CPUs are 70% busy, or whose workers are full, a page must also take more of
+//     their time.
 //   - The first third of the pages warms the caches, and the rest must not be getting quicker.
 //   - Where a cache may have held the pages, only repeated URLs count.
 const (
