@@ -24,7 +24,7 @@
 //     TestVisitorsPassACrawler, TestCostlySearchesGoLast,
 //     TestNewestNavigationGoesFirstInAStandingQueue.
 //   - Strangers (proxy/internal/detect/overload/history.go): only reorders; ends with the third
-//     request. TestNewVisitorsPassACrawlerWithManyAddresses.
+//     request, or with a file after any request. TestNewVisitorsPassACrawlerWithManyAddresses.
 //   - Reload page (proxy/reputation.go, proxy/internal/message/reloadpage): once per navigation, and
 //     only in a queue. TestReloadPageInBrowsers.
 //
