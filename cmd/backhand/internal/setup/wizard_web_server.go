@@ -236,6 +236,8 @@ func (e *originEdit) reportTrial(ctx context.Context, editRemedy string, report 
 		report(doctor.Note, " lacks lines that pass on the visitor's address, scheme and host name", editRemedy)
 	case len(result.local) > 0:
 		report(doctor.Note, " shows "+human.List(result.local, maxListedPages)+" only to this host", localRemedy)
+	case result.total == 0:
+		report(doctor.Note, " was not tested", "no site for this address was found in its files; open the site from outside")
 	case result.tried == 0:
 		report(doctor.Note, " was not tested", "it is too busy; try again later")
 	default:
