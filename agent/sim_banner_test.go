@@ -108,6 +108,10 @@ func (s *bannerSite) crawl(period time.Duration) {
 		s.errorf("the crawl is no overload")
 	}
 	requests.Wait()
+	isWorking := func(h *simHost) bool { return len(h.app.workers) > 0 } // for clients that have left
+	for end := time.Now().Add(time.Minute); time.Now().Before(end) && slices.ContainsFunc(s.members, isWorking); {
+		time.Sleep(100 * time.Millisecond)
+	}
 }
 
 // countVisits returns the results of the visits that began lately. In a hang, waiting for a second
@@ -277,7 +281,7 @@ func (s *bannerSite) watchBanner(kind outageKind, isOn bool, seconds int) {
 			s.logf("the banner: %s", banner)
 		}
 		last = banner
-		if claim != "" && (second > grace || (kind.isSlow && claimsLoad.MatchString(claim))) {
+		if claim != "" && (second > grace || (kind.isSlow && !isOn && claimsLoad.MatchString(claim))) {
 			good, bad := s.countVisits(3*time.Second, kind.hangs)
 			s.errorf("fault %v for %d s, %d good and %d bad visits: %q is false in: %s", isOn, second, good, bad, claim, banner)
 		}

@@ -110,20 +110,18 @@ func (cs *clusterStatus) explainCauses(f *farmStatus, causes []trackedCause) {
 // onlySharesFault reports whether c is about members whose checks have just timed out in a fault of
 // all hosts, as those of the others do a little earlier or later, or about workers that it has filled.
 func (cs *clusterStatus) onlySharesFault(f *farmStatus, c trackedCause) bool {
-	hasOwnFault := func(m *memberStatus) bool {
+	if c.kind == causeNearCapacity {
+		return c.Diagnosis == "" && f.diagnosis.code == diagnosisShared
+	}
+	isShared := f.diagnosis.code == diagnosisShared || cs.history.SharedPatience(f.name) > 0
+	return c.kind == causeMembersUnavailable && c.Diagnosis == "" && isShared && cs.haveOnlyTimedOut(f)
+}
+
+// haveOnlyTimedOut reports whether all members that are lost have just failed to answer a check.
+func (cs *clusterStatus) haveOnlyTimedOut(f *farmStatus) bool {
+	return !slices.ContainsFunc(f.members, func(m *memberStatus) bool {
 		return m.condition == Lost && (!m.health.CheckTimesOut || m.isCutOff() || cs.now.Sub(m.conditionSince) > maxPatience)
-	}
-	isShared, succeedsSlowly := f.diagnosis.code == diagnosisShared, cs.history.SharedPatience(f.name) > 0
-	switch {
-	case c.Diagnosis != "":
-		return false
-	case c.kind == causeNearCapacity:
-		return isShared
-	case c.kind == causeMembersUnavailable && (isShared || succeedsSlowly),
-		c.kind == causeNoMemberAvailable && succeedsSlowly && f.spell != nil && len(filterByCondition(f.members, Lost)) > 0:
-		return !slices.ContainsFunc(f.members, hasOwnFault)
-	}
-	return false
+	})
 }
 
 // firstSteps has the remedies for the causes of a farm without a diagnosis.

@@ -174,6 +174,9 @@ func (cs *clusterStatus) collectFailureEvidence(f *farmStatus) evidence {
 		e.doubt.explanation = fmt.Sprintf("%s; requests have risen %s, and backhand top --all shows whose", unclearCause, describeRise(p.onset.usualRate, rate))
 	case noneServes && len(m.failing)-m.cutOff >= min(2, len(m.all)-m.cutOff):
 		e.isShared = true
+		if cs.history.SharedPatience(f.name) > 0 && !f.hasOutage() { // their pages still arrive
+			e.symptom = symptomQueued
+		}
 	case hitsPages && cs.now.Sub(p.onset.at) >= minUnclearAge && cs.now.Sub(p.diagnosedAt) >= minUnclearAge:
 		e.doubt.explanation = unclearCause + "; backhand errors lists the failed requests"
 	}

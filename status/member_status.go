@@ -160,7 +160,8 @@ func (p *memberHistory) hasJustCompleted(now time.Time) bool {
 }
 
 // hasOnlyOldEvidence reports whether all that speaks against the member is from an outage, its own
-// or that of all hosts, which has ended. Balancing distrusts it for longer.
+// or that of all hosts, which has ended, or from a slowness that all hosts share. Balancing distrusts
+// it for longer.
 func (m *memberStatus) hasOnlyOldEvidence(now time.Time, w memberLoad) bool {
 	p, h := m.history, m.health
 	isSuspect := h.State == node.HealthFailing || h.FailsAlone || w.errorRate > 0
@@ -172,6 +173,9 @@ func (m *memberStatus) hasOnlyOldEvidence(now time.Time, w memberLoad) bool {
 	}
 	if p.errors.last()+p.localFailures.last() > 0 {
 		return false
+	}
+	if m.farmStatus.spell.isShared() && h.Has(node.FaultHangs) && p.hasJustCompleted(now) {
+		return true // its slowest pages look hung, as those of the others do at other times
 	}
 	if f := m.farmStatus; f.history != nil {
 		// The members report the recovery of their pages at different times.

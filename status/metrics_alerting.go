@@ -63,7 +63,7 @@ func newAlertingMetrics() *alertingMetrics {
 			"The condition is lost (unavailable) or aside (in maintenance). Absent while it is "+
 			"up.", "farm", "member", "id", "condition")
 	u.memberFailing = d("backhand_member_failing",
-		"1 while the member is up but more than 2% of its requests fail. Absent otherwise.",
+		"1 while the member is up but more than 2% of its requests fail, or they hang. Absent otherwise.",
 		"farm", "member", "id")
 	u.dnsPublished = d("backhand_dns_address_published",
 		"1 if the name has this address of dns_failover.hosts, else 0. Other addresses appear only "+

@@ -134,7 +134,7 @@ func (p *farmSpeed) findSlow(f *farmStatus, at time.Time) (now slowSpell) {
 		if !source.IsMember {
 			now.sites = append(now.sites, source.Name)
 			now.pages.Add(s.pages)
-		} else if m != nil && m.canServe() && !m.member.Other.Avoided {
+		} else if m != nil && (m.canServe() || m.health.LastResort) && !m.member.Other.Avoided {
 			now.members = append(now.members, source.Name)
 			ofMembers.Add(s.pages)
 		} else {

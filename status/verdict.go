@@ -55,7 +55,7 @@ type Cause struct {
 	// IsSlowness says that pages only take longer than usual.
 	IsSlowness bool `json:"-"`
 	// Diagnosis is set for the first cause of a farm that fails, hangs or is slow: "host", "release", "shared",
-	// "overload", "limit", "maintenance" or "unclear".
+	// "overload", "limit", "refusal", "maintenance" or "unclear".
 	Diagnosis string `json:"diagnosis,omitempty"`
 	// Explanation words the diagnosis, or is the problem of the finding. Remedy is empty if the
 	// evidence allows no advice.
@@ -403,7 +403,8 @@ func (cs *clusterStatus) farmCauses(f *farmStatus) (all []trackedCause) {
 	lost, failing := filterByCondition(f.members, Lost), filterByCondition(f.members, Failing)
 	hang, _ := cs.describeHang(f)
 	hangStart, hasHung := cs.findRecentHang(f)
-	isBusy := len(lost) > 0 && f.isBusy(cs.now)
+	succeedsSlowly := f.availableMembers == 0 && cs.history.SharedPatience(f.name) > 0 && !f.hasOutage() && cs.haveOnlyTimedOut(f)
+	isBusy := len(lost) > 0 && (succeedsSlowly || f.isBusy(cs.now))
 	if isBusy {
 		all = append(all, warning(causeNearCapacity, name+" is busy", name+" was recently busy",
 			"its requests succeed slowly, and health checks wait behind them"))

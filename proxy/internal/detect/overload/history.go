@@ -14,7 +14,7 @@ type Reputation uint8
 
 // The zero Reputation also applies if nothing is known.
 const (
-	Regular   Reputation = iota // it has sent several requests, or loaded a file after a page
+	Regular   Reputation = iota // it has sent several requests, or loaded a file after any request
 	Stranger                    // like each request of a crawler that keeps changing its address
 	Repeating                   // a stranger that requests the same URL again, as after the reload page
 )
