@@ -43,7 +43,7 @@ func TestSlowHostsAreNotDown(t *testing.T) {
 	for _, n := range s.Nodes[1:] {
 		s.SetDown(n.Name, "GET /health: no answer within 1s")
 	}
-	wantNoClaim(t, s, 40, "is down|are failing")
+	wantNoClaim(t, s, 40, "No member|checks of web|are failing")
 }
 
 func TestSlowDatabaseKeepsItsDiagnosis(t *testing.T) {
