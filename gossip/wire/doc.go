@@ -298,13 +298,14 @@
 //	50      boot number and sequence number, as varints of [encoding/binary]
 //	        the six values from the method on, each preceded by its length as a varint
 //
-// Forgery is as hard in both versions. BLAKE2b is indifferentiable from a random oracle (Luykx,
-// Mennink and Neves, 2016), so a hash that begins with a secret of fixed length is a pseudorandom
-// function, and cannot be extended. Its keyed mode does the same, but pads the key to a block of its
-// own. A guess therefore succeeds with a probability of 2^-128. Both inputs encode the same values
-// unambiguously; the cluster name enters version 2 through its key. The keys of the versions are
-// independent, so a signature in one says nothing about the other, and an attacker gains nothing by
-// forcing either. Neither has state or a nonce, so the limits on replay below apply to both.
+// Forgery is as hard in both versions. No generic attack exists on any mode of BLAKE2 (Luykx,
+// Mennink and Neves, https://doi.org/10.13154/tosc.v2016.i1.158-176), so a hash that begins with a
+// secret of fixed length is a pseudorandom function, and cannot be extended. The keyed mode does the
+// same, but pads the key to a block of its own. A guess therefore succeeds with a probability of
+// 2^-128. Both inputs encode the same values unambiguously; the cluster name enters version 2
+// through its key. The keys of the versions are independent, so a signature in one says nothing
+// about the other, and an attacker gains nothing by forcing either. Neither has state or a nonce, so
+// the limits on replay below apply to both.
 //
 // The first request on a connection uses version 1 and offers version 2, which the connection then
 // uses once a response has had a valid signature in it. So an agent is never sent a version that it
