@@ -89,3 +89,19 @@ func TestSlowestPagesBlameNoHost(t *testing.T) {
 		t.Errorf("a host that completes nothing has the cause %+v", c)
 	}
 }
+
+func TestBacklogOfAHangIsNoRise(t *testing.T) {
+	s := NewSimCluster(1).SetPages(20, 0, 0).Advance(60)
+	s.SetTraffic("lb", "web", 0, 0, 0).Hanging = 60
+	s.SetRates("www1", 0, 0)
+	s.Node("www1").Services[0].Average = 40
+	s.SetPages(0, 0, 0).Advance(90)
+
+	s.SetTraffic("lb", "web", 20, 0, 5*time.Second)
+	s.SetRates("www1", 20, 0)
+	s.Node("www1").Services[0].Average, s.Node("www1").Services[0].Mu = 40, 0.2
+	s.SetPages(20, 20, 5*time.Second).Advance(40)
+	if spell := s.Info.History.speeds["web"].spell; !spell.isShared() {
+		t.Errorf("the spell is %+v", spell)
+	}
+}

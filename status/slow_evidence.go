@@ -51,13 +51,16 @@ type hostWork struct {
 
 func (cs *clusterStatus) newSlowEvidence(f *farmStatus, p *farmSpeed, since time.Time) slowEvidence {
 	e := slowEvidence{work: map[hostWork]float64{}}
-	e.usual, e.hasUsual = cs.findUsual(f, since)
+	usualUntil := since
+	if start, hasHung := cs.findRecentHang(f); hasHung { // few requests end in a hang, and all workers are busy
+		e.hasHung, usualUntil = true, slices.MinFunc([]time.Time{start, since}, time.Time.Compare)
+	}
+	e.usual, e.hasUsual = cs.findUsual(f, usualUntil)
 	before := slices.DeleteFunc(cs.history.findStore().Steps(), func(r *history.Record) bool { return r.Start.Add(history.Step).After(since) })
 	e.usualCosts = sumCosts(before, time.Time{}, f.name)
 	if f.history != nil {
 		e.longRate = f.history.longRate
 	}
-	_, e.hasHung = cs.findRecentHang(f)
 	for _, s := range append(slices.Collect(maps.Values(p.speeds)), &p.minority) {
 		if s.isSlow && s.timelyAt.After(e.timelyAt) {
 			e.timelyAt = s.timelyAt
