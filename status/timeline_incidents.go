@@ -80,6 +80,9 @@ func (t *Timeline) wordIncident(incident *Entry, parts []Entry) {
 	if lasted[EntrySlow] > 0 { // the words of a spell tell of its overload too
 		lasted[EntrySlow], lasted[EntryOverload] = max(lasted[EntrySlow], lasted[EntryOverload]), 0
 	}
+	if incident.Diagnosis == diagnosisOverload && 2*lasted[EntrySlow] > t.end(*incident).Sub(incident.At) {
+		lasted[EntryErrors] = 0 // failures come and go throughout an overload, and say less about it
+	}
 	main := slices.MaxFunc(parts, func(a, b Entry) int {
 		hasDiagnosis := func(e Entry) float64 { return BoolToFloat(e.Diagnosis == incident.Diagnosis) }
 		return cmp.Or(cmp.Compare(hasDiagnosis(a), hasDiagnosis(b)), cmp.Compare(lasted[a.Kind], lasted[b.Kind]), cmp.Compare(t.end(a).Sub(a.At), t.end(b).Sub(b.At)))
