@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"backhand/gossip/node"
-	"backhand/gossip/pace"
 )
 
 // Config configures the health checks of an origin.
@@ -234,7 +233,7 @@ func (o *Origin) Run(ctx context.Context, interval time.Duration, changed func()
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	for {
-		idleUntil := time.Now().Add(pace.TowardTick(o.cfg.IdleInterval))
+		began := time.Now()
 		o.probeAndWarn(ctx, interval)
 		if o.isThrottled.Load() && !o.awaitRateLimit(ctx) {
 			return
@@ -247,12 +246,11 @@ func (o *Origin) Run(ctx context.Context, interval time.Duration, changed func()
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			tick.Reset(pace.TowardTick(interval))
 		case <-retry:
 		case <-o.connectFailed:
 		}
 		if o.cfg.IdleInterval > interval && o.isPassing() {
-			if !o.awaitDoubt(ctx, tick.C, idleUntil) {
+			if !o.awaitDoubt(ctx, tick.C, began.Add(o.cfg.IdleInterval)) {
 				return
 			}
 			tick.Reset(interval)

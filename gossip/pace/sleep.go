@@ -27,12 +27,3 @@ func UntilTick(period time.Duration) time.Duration {
 	now := time.Now()
 	return now.Truncate(period).Add(period).Sub(now)
 }
-
-// TowardTick returns period, less at most a tenth, so that it ends closer to a whole second on the
-// wall clock. Work that must keep its distance thus joins the wakeup of [Tick] in a few rounds.
-func TowardTick(period time.Duration) time.Duration {
-	if period%time.Second != 0 {
-		return period
-	}
-	return period - min(time.Second-UntilTick(time.Second), period/10)
-}
